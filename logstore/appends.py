@@ -121,6 +121,7 @@ def writing_in_thread(
     size = sum(map(len, parts))
     # After each write, the thread must wait for the GIL. That costs more than the copy of small parts.
     are_joined = len(parts) > 1 and size < JOINED_BELOW * len(parts)
+    save_entries = content.enter(parts) if content.config.keeps_entries else None
 
     def verify_and_write() -> None:
         if verify is not None:
@@ -129,12 +130,14 @@ def writing_in_thread(
         for part in [b"".join(parts)] if are_joined else parts:
             write_at(end, part)
             end += len(part)
+        if save_entries is not None:
+            save_entries()
 
     try:
         yield from content.changes.in_thread(
             verify_and_write, is_small_append=size < content.large_append_bytes
         )
-    except StorageError as error:
+    except (StorageError, KafkaError) as error:
         content.undo_write(error)
         raise
     if segment is not content.segments.active or segment.size != position:

@@ -38,7 +38,7 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
     Each field is the topic key of the same name with dots for underscores, except `keeps_manifest`,
-    `keeps_recovery_checkpoint`, `checksums_epochs`, `shares_cleanings` and the brokers'
+    `keeps_recovery_checkpoint`, `checksums_epochs`, `shares_cleanings`, `keeps_entries` and the brokers'
     `producer_id_expiration_ms`, `validate_all_records` and `restore_grace_ms`.
     """
 
@@ -88,6 +88,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Whether the cluster's level allows a checksum in the leader epoch checkpoint."""
     shares_cleanings: bool = False
     """Whether the cluster's level lets fetches and their replies tell of a log's last cleaning."""
+    keeps_entries: bool = False
+    """Whether the cluster's level allows entries (see `logstore.segments.entries`)."""
 
     @property
     def deletes(self) -> bool:

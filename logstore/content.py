@@ -17,19 +17,20 @@ from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord
 from logstore.busy import Busy
-from logstore.changes import Change, ChangeKind, Job, LogChanges
+from logstore.changes import Change, ChangeKind, Job, LogChanges, run_job
 from logstore.checkpoints import write_epochs, write_epochs_if_room
 from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.compaction.purges import Purges
 from logstore.config import LogConfig
-from logstore.disk.storage import DirectoryNames, Storage, StorageError, Syncable
+from logstore.disk.storage import DirectoryNames, Storage, StorageError, StorageFullError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.invariants import violated
 from logstore.manifest import ListedSegment, Listing, Manifest, mark_first
 from logstore.producers.expiry import ProducerExpiry, expiry_at
-from logstore.producers.replay import note_batch
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.checkpoint import CheckpointWriter
 from logstore.recovery.recovery import LoadedLog
@@ -37,6 +38,7 @@ from logstore.remote.remote_log import RemoteLog
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from logstore.segments.segments import Segments
+from logstore.segments.walk import NO_LIMIT, LogFacts
 from logstore.steps import LogSteps, in_thread
 
 AppendObserver = Callable[[SegmentFile, int, int], None]
@@ -117,7 +119,7 @@ class LogContent:
         """The callers of `until_idle`. Only they hold the set, so it ends when their steps are abandoned."""
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
-        self.snapshots = SnapshotFiles(storage, directory, self.changes.sync_soon)
+        self.snapshots = SnapshotFiles(storage, directory)
         self._batches_since_snapshot = self._unreported = 0
         self._checkpoints = CheckpointWriter()
         self._requested_start = self._requested_local_start = 0
@@ -135,6 +137,8 @@ class LogContent:
         self.producers = loaded.producers
         self.durability = LogSyncState(storage, directory, min(recovery_point, self.end_offset))
         self.durability.unsynced.extend(loaded.unsynced)
+        self.durability.torn_from = loaded.torn_from
+        loaded.files.keeps_entries = config.keeps_entries
         self.failure: str | None = None
         self.now_ms = now_ms
         """The last wall-clock time that was passed in."""
@@ -176,6 +180,21 @@ class LogContent:
     def producer_expiry(self) -> ProducerExpiry:
         """The expiry of producers at the last time that was passed in."""
         return expiry_at(self.now_ms, self.config)
+
+    @property
+    def facts(self) -> LogFacts:
+        """What a walk through a segment may rely on."""
+        known_to = 0 if self.epochs.is_guessed else NO_LIMIT
+        return LogFacts(self.epochs, self.is_compacted, self.local_start, known_to)
+
+    @property
+    def is_barred(self) -> bool:
+        """See `Log.is_barred`."""
+        return self.producers.incomplete
+
+    def producers_at(self, offset: int) -> ProducerStates:
+        """The state before `offset`, which a hole makes `incomplete`. Raises StorageError."""
+        return restore_producers(self.snapshots, self.segments.all, self.facts, offset, self.producer_expiry)
 
     @property
     def has_remote_head(self) -> bool:
@@ -281,6 +300,7 @@ class LogContent:
     def configure(self, config: LogConfig) -> None:
         """Apply a configuration. The end of tiering deletes the remote head (KIP-950)."""
         self.config = config
+        self.segments.files.keeps_entries = config.keeps_entries
         if self.has_remote_head and config.drops_remote_head:
             self.log_start = self.local_start
             self.replace_epochs(self.epochs)
@@ -363,9 +383,8 @@ class LogContent:
             self.changes, self.directory, listing, self.segments.first_offset, durable=durable
         )
         self.durability.names_changed = True
-        path = self.manifest.path(self.directory)
-        if self.manifest.exists and path not in self.durability.unsynced:
-            self.durability.unsynced.append(path)
+        if self.manifest.exists:
+            self.durability.note_written(self.manifest.path(self.directory))
 
     def mark_first(self, old: int, new: int) -> None:
         """Move the mark of the first segment, if the log keeps one. A job may call this."""
@@ -382,18 +401,45 @@ class LogContent:
         if self._batches_since_snapshot >= BATCHES_PER_SNAPSHOT or self._checkpoints.is_due:
             self.save_state_if_due()  # the condition saves this call in most appends
         segment = self.segments.active
+        continues = not self.config.keeps_entries or segment.entries.add(segment.size, data)
         try:
             segment.file.append_at(segment.size, data)
+            if not continues:
+                self._entries_writer()()
         except StorageError as error:
             self.undo_write(error)
             raise
         self.note_write(data, batches)
         return segment
 
-    def undo_write(self, error: StorageError) -> None:
+    def enter(self, parts: Sequence[Buffer]) -> Callable[[], None] | None:
+        """Give entries to the batches that a thread is about to write. Returns that thread's further work."""
+        segment = self.segments.active
+        position, continues = segment.size, True
+        for part in parts:
+            continues &= segment.entries.add(position, part)
+            position += len(part)
+        return None if continues else self._entries_writer()
+
+    def _entries_writer(self) -> Callable[[], None]:
+        entries = self.segments.active.entries
+        self.durability.note_written(entries.path)
+        self.durability.names_changed = True
+        return entries.saving(self.durability.recovery_point)
+
+    def saving_entries(self) -> Change:
+        """Write the unsaved entries. After a full disk their batches stay unverified."""
+        if self.segments.active.entries.unsaved:
+            with contextlib.suppress(StorageFullError):
+                yield from self.changes.in_thread(self._entries_writer(), is_small_append=True)
+            self.durability.note_written(self.segments.active.entries.path)  # a sync may have come between
+
+    def undo_write(self, error: Exception) -> None:
         """Remove the bytes that a failed write has left behind the log end, or else fail the log."""
+        segment = self.segments.active
+        segment.entries.forget_from(segment.size)
         try:
-            self.segments.active.truncate_file()
+            segment.truncate_file()
         except StorageError:
             self.fail(str(error))
 
@@ -420,7 +466,7 @@ class LogContent:
             self.segments.active.aborted.append(aborted)
 
     def save_state_if_due(self) -> None:
-        """Queue a snapshot or a recovery checkpoint, between two appends."""
+        """Queue the entries and a snapshot, or a recovery checkpoint, between two appends."""
         self._save_snapshot_if_due()
         if self._checkpoints.is_due and self.changes.busy() is None:
             self._save_checkpoint()
@@ -435,8 +481,12 @@ class LogContent:
 
     def _save_snapshot_if_due(self) -> None:
         """Queue a snapshot of the producers now and then, so that a truncation has few batches to replay."""
+        if self.changes.busy() is not None:
+            return
+        if len(self.segments.active.entries.unsaved) >= BATCHES_PER_SNAPSHOT:
+            self.changes.submit(self.saving_entries(), ChangeKind.BACKGROUND)
         interval = max(BATCHES_PER_SNAPSHOT, len(self.producers))  # a large snapshot takes longer
-        if self._batches_since_snapshot < interval or self.changes.busy() is not None:
+        if self._batches_since_snapshot < interval or self.is_barred:
             return
         self._batches_since_snapshot = 0
         bases = [segment.base_offset for segment in self.segments.all]
@@ -477,7 +527,7 @@ class LogContent:
         self.assign_epoch(epoch, start_offset)
 
     def replace_epochs(self, epochs: EpochCache) -> None:
-        """Replace leader epochs that the batches contradict."""
+        """Replace the leader epochs, after their checkpoint was lost or the log start has risen."""
         self.epochs = epochs
         epochs.truncate_start(self.log_start)
         self.note_new_epoch()
@@ -485,7 +535,8 @@ class LogContent:
 
     def recall_epochs(self, remote: RemoteLog) -> None:
         """Take the epochs of the remote head from the bucket, if they were lost with their checkpoint."""
-        if not self.has_remote_head or self.epochs.epoch_at(self.log_start) != NO_EPOCH:
+        is_start_known = self.epochs.epoch_at(self.log_start) != NO_EPOCH
+        if not self.has_remote_head or is_start_known or self.epochs.is_guessed:
             return
         known = self.epochs.entries
         first = known[0] if known else EpochStart(2**31, self.end_offset)
@@ -495,6 +546,9 @@ class LogContent:
 
     def saving_epochs(self, *, durable: bool = False) -> Generator[Job, None, bool]:
         """Write the epochs' checkpoint. False after a full disk: a later sync tries again."""
+        if self.epochs.is_guessed:
+            self.epochs_unsaved = False
+            return True
         entries, self._unsaved_epoch_start = self.epochs.entries, None
         write = partial(
             write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs, durable
@@ -547,8 +601,7 @@ class LogContent:
         if self.rewriting:  # both would have the same file names
             violated("one replacement segment is written at a time", log=self.directory, offset=base_offset)
         cleaned = CleanedSegment(
-            self.storage,
-            self.directory,
+            self.segments.files,
             base_offset,
             interval=self.config.index_interval_bytes,
             chunk=chunk,
@@ -603,7 +656,7 @@ class LogContent:
         self.changes.require_none(ChangeKind.BACKGROUND, "relocate")
         with self.all_or_failed():
             self.directory = directory
-            self.snapshots = SnapshotFiles(self.storage, directory, self.changes.sync_soon)
+            self.snapshots = SnapshotFiles(self.storage, directory)
             self.purges.relocate(directory)
             self.durability.relocate(directory)
             self.segments.relocate(directory, remains)
@@ -618,9 +671,14 @@ class LogContent:
                 self.changes.require_none(ChangeKind.BACKGROUND, "close")
             # An empty log that never had records has nothing to save, and a broker may have thousands.
             if clean and self.failure is None and (self.end_offset or self.truncations):
-                self.segments.active.save(durable=True)
-                self.snapshots.save(self.end_offset, self.producers)
-                if self.durability.epochs_changed:
+                for job in self.saving_entries():
+                    run_job(job)
+                if self.is_barred:  # without its index, the next start recovers the segment
+                    self.segments.active.remove_offset_index()
+                else:
+                    self.segments.active.save(durable=True)
+                    self.snapshots.save(self.end_offset, self.producers)
+                if self.durability.epochs_changed and not self.epochs.is_guessed:
                     write_epochs(
                         self.storage,
                         self.directory,

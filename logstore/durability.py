@@ -20,6 +20,7 @@ class LogSyncState:
         "lacks_room",
         "names_changed",
         "recovery_point",
+        "torn_from",
         "unsynced",
     )
 
@@ -27,6 +28,8 @@ class LogSyncState:
         self._storage = storage
         self._directory = directory
         self.recovery_point = recovery_point
+        self.torn_from: int | None = None
+        """The start of an unsynced hole that recovery has kept. The recovery point stays below it."""
         self.names_changed = True
         """Whether files were created, renamed or removed since the directory was last synced."""
         self.epochs_changed = True
@@ -38,9 +41,10 @@ class LogSyncState:
         self._syncs: list[int] = []  # the log's end when each running sync was requested
         self._bounds: list[int] = []  # the highest offset that each running sync can confirm
 
-    def has_unsynced_closed_segments(self, segments: Segments) -> bool:
-        """Whether a closed segment has unsynced data."""
-        return bool(self.unsynced) or segments.active.base_offset > self.recovery_point
+    def note_written(self, path: str) -> None:
+        """Have the next sync cover a file."""
+        if path not in self.unsynced:
+            self.unsynced.append(path)
 
     def is_synced(self, end_offset: int) -> bool:
         """Whether the records, and all files that a recovery needs, are durable."""
@@ -68,7 +72,7 @@ class LogSyncState:
             files.append(DirectoryNames(self._storage, self._directory))
         self.lacks_room = False
         self._syncs.append(end_offset)
-        self._bounds.append(end_offset)
+        self._bounds.append(end_offset if self.torn_from is None else min(self.torn_from, end_offset))
         return files
 
     def synced_to(self, offset: int) -> None:

@@ -32,14 +32,19 @@ UNDEFINED_EPOCH_END = EpochEnd(NO_EPOCH, -1)
 
 
 class EpochCache:
-    """Epochs and their first offsets, both strictly ascending. `latest` is -1 while there are none."""
+    """Epochs and their first offsets, both strictly ascending. `latest` is -1 while there are none.
 
-    __slots__ = ("_epochs", "_starts", "latest")
+    `is_guessed` means that the checkpoint is lost, and a hole hides the start of an epoch. Such epochs are
+    never saved, and bar their log.
+    """
+
+    __slots__ = ("_epochs", "_starts", "is_guessed", "latest")
 
     def __init__(self, entries: Iterable[EpochStart] = ()) -> None:
         self._epochs: list[int] = []
         self._starts: list[int] = []
         self.latest = NO_EPOCH
+        self.is_guessed = False
         for epoch, start_offset in entries:
             self.assign(epoch, start_offset)
 
@@ -105,6 +110,10 @@ class EpochCache:
         """The epoch in which `offset` was, or will be, written; -1 before the first known epoch."""
         number = bisect_right(self._starts, offset)
         return self._epochs[number - 1] if number else NO_EPOCH
+
+    def contradict(self, offset: int, epoch: int) -> bool:
+        """Whether `offset` is known to belong to another epoch."""
+        return self.epoch_at(offset) not in (epoch, NO_EPOCH)
 
     def starts_within(self, start: int, end: int, most: int) -> list[EpochStart]:
         """The first `most` epochs that begin in [start, end)."""

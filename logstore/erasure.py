@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, TypeVar
 
-from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader
 from logstore.compaction.batch_cleaning import without_records_below
 from logstore.compaction.cleaned_segment import BatchReader
@@ -22,6 +21,7 @@ from logstore.content import LogContent
 from logstore.invariants import violated
 from logstore.rolling import roll
 from logstore.segments.segment import Segment
+from logstore.segments.walk import LogFacts
 from logstore.steps import LogSteps, guarded
 
 T = TypeVar("T")
@@ -76,7 +76,9 @@ class Erasure:
         content = self._content
         segment = content.segments.all[0]
         is_divided = start < segment.next_offset
-        if is_divided and not (yield from self._unless_changed(segment, _has_records_below(segment, start))):
+        if is_divided and not (
+            yield from self._unless_changed(segment, _has_records_below(segment, content.facts, start))
+        ):
             content.erased_to = start
             return
         while segment is content.segments.active and (busy := roll(content)) is not None:
@@ -111,18 +113,12 @@ class Erasure:
     def _rewrite(self, segment: Segment, start: int) -> LogSteps[None]:
         content = self._content
         with content.cleaned_segment(segment.base_offset, DEFAULT_CHUNK) as cleaned:
-            reader, end = BatchReader(segment, 0, DEFAULT_CHUNK), segment.base_offset
+            reader = BatchReader(segment, content.facts, DEFAULT_CHUNK)
             while not reader.at_end:
                 header, data = yield from reader.next()
-                if header.base_offset < end:  # no checksum covers the offset, which decides what is erased
-                    raise _report_damage(segment, end)
-                end = header.next_offset
                 yield from cleaned.add((yield from _remainder(header, data, start)))
                 yield None
-            if end != segment.next_offset:
-                raise _report_damage(segment, end)
-            for transaction in segment.aborted:
-                cleaned.note_aborted(transaction)
+            cleaned.aborted = segment.aborted
             yield from cleaned.finish()
             yield from content.until_idle()
             if start > content.log_start:
@@ -130,8 +126,8 @@ class Erasure:
             content.swap([segment])
 
 
-def _has_records_below(segment: Segment, start: int) -> LogSteps[bool]:
-    reader, end = BatchReader(segment, 0, DEFAULT_CHUNK), segment.base_offset
+def _has_records_below(segment: Segment, facts: LogFacts, start: int) -> LogSteps[bool]:
+    reader, end = BatchReader(segment, facts, DEFAULT_CHUNK), segment.base_offset
     while end < start and not reader.at_end:
         header, data = yield from reader.next()
         if (yield from _remainder(header, data, start)) != data:
@@ -145,8 +141,3 @@ def _remainder(header: BatchHeader, data: bytes, start: int) -> LogSteps[bytes]:
     if header.base_offset >= start or header.is_control or not header.record_count:
         return data
     return (yield from without_records_below(header, data, start))
-
-
-def _report_damage(segment: Segment, offset: int) -> KafkaError:
-    segment.file.report_damage()
-    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches near offset {offset} are damaged")

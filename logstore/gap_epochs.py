@@ -36,7 +36,7 @@ def storing_gap_epochs(
 ) -> Change:
     """Write and sync the checkpoint that `batches` need, if any. Raises StorageError."""
     entries = epochs_with_gaps(content, batches, starts)
-    if entries:
+    if entries and not content.epochs.is_guessed:
         with contextlib.suppress(StorageFullError):
             text = epochs_text(entries, with_checksum=content.config.checksums_epochs)
             yield from content.changes.replace_file(content.storage, content.directory, LEADER_EPOCHS, text)

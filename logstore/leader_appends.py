@@ -26,9 +26,9 @@ from logstore.config import LOG_APPEND_TIME
 from logstore.content import LogContent
 from logstore.preparation import LongPreparation, prepare_at_once
 from logstore.producers.producers import RememberedBatch
-from logstore.producers.replay import control_of
 from logstore.record_checks import is_valid_as_sent
 from logstore.rolling import roll
+from logstore.segments.scan import control_of
 from logstore.segments.segment import Segment
 from logstore.validation import (
     Origin,

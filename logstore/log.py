@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -31,7 +30,7 @@ from logstore.config import LogConfig
 from logstore.content import NEVER_LARGE, AppendObserver, LogContent
 from logstore.copying import append_copied
 from logstore.disk.storage import Storage, StorageError, Syncable
-from logstore.epochs import EpochCache, EpochEnd, EpochStart
+from logstore.epochs import EpochEnd, EpochStart
 from logstore.erasure import Erasure
 from logstore.invariants import violated
 from logstore.leader_appends import append_for_client, append_for_cluster
@@ -39,11 +38,10 @@ from logstore.manifest import read_manifest
 from logstore.moving import LogCopy
 from logstore.preparation import LongPreparation
 from logstore.producers.producers import NO_EPOCH, ProducerState, ProducerStates
-from logstore.producers.replay import restore_producers
 from logstore.producers.snapshots import decode_snapshot
 from logstore.recovery import repair
 from logstore.recovery.integrity import MAX_VERIFIED_BYTES, Integrity
-from logstore.recovery.recovery import LoadedLog, LogLoader, RecoveredEnd
+from logstore.recovery.recovery import BeforeCut, LoadedLog, LogLoader
 from logstore.recovery.summary import LogSummary, has_valid_end, prepare, restore, summarize
 from logstore.remote import offloading
 from logstore.remote.remote_log import RemoteLog
@@ -102,7 +100,8 @@ class Log:
         """Runs any read of this log without waiting for the disk."""
         self.changes = content.changes
         """The queued changes of the log's files, for their runner and for changes that a shell adds."""
-        self._recovered_end = loaded.recovered_end
+        self.witnessed_to = loaded.witnessed_to
+        """See `LoadedLog`. A high watermark past this offset could win an election by a corrupt epoch."""
         self.is_moving = False
         """Whether the files are being copied to another directory. Compaction would undo that work."""
         self._writes_at_once = False
@@ -127,19 +126,26 @@ class Log:
         log_start: int = 0,
         start_is_exact: bool = False,
         new: bool = False,
+        identity: bytes = b"",
+        before_cut: BeforeCut = lambda _loss, _rest: None,
     ) -> Log:
         """Open the log in `directory`, or create it at `log_start`. `new` means that the directory is empty.
 
-        After an unclean stop, segments from `recovery_point` on are verified and truncated at the first bad
-        batch (see `recovered`). Earlier corruption is left to `integrity`. With `start_is_exact`, no records
-        past `log_start` were deleted, whether or not the log has a manifest. Raises StorageError.
+        After an unclean stop, the segments from `recovery_point` on are verified, and a torn end is cut (see
+        `recovered`). Earlier damage is left to `integrity`. With `start_is_exact`, no records past
+        `log_start` were deleted, whether or not the log has a manifest. `identity` names the partition in
+        the log's entries. Raises StorageError.
         """
-        loader = LogLoader(storage, directory, config, now_ms)
+        loader = LogLoader(storage, directory, config, now_ms, identity)
         if new:
             loaded = loader.begin()
         else:
             loaded = loader.load(
-                recovery_point, clean=clean, log_start=log_start, start_is_exact=start_is_exact
+                recovery_point,
+                clean=clean,
+                log_start=log_start,
+                start_is_exact=start_is_exact,
+                before_cut=before_cut,
             )
         local_start = log_start if loaded.listing is None else max(log_start, loaded.listing.start)
         content = LogContent(storage, directory, config, loaded, recovery_point=recovery_point, now_ms=now_ms)
@@ -164,6 +170,7 @@ class Log:
         start: int,
         *,
         high_watermark: int = 0,
+        identity: bytes = b"",
     ) -> Log | None:
         """Open a log that `close_with_summary` has closed, at the log start offset `start`.
 
@@ -171,7 +178,7 @@ class Log:
         StorageError.
         """
         end = summary.end_offset
-        loaded = restore(storage, directory, config, summary, now_ms) if start <= end else None
+        loaded = restore(storage, directory, config, summary, now_ms, identity) if start <= end else None
         if loaded is None:
             return None
         content = LogContent(storage, directory, config, loaded, recovery_point=end, now_ms=now_ms)
@@ -233,18 +240,22 @@ class Log:
         return self._content.epochs.latest
 
     @property
-    def recovered_end(self) -> RecoveredEnd | None:
-        """The log's last batch, for as long as that is the last batch that a start has found in the files."""
-        last = self._recovered_end
-        if last is None or self._content.truncations or last.header.next_offset != self.end_offset:
-            return None
-        return last
+    def is_barred(self) -> bool:
+        """Whether the log's state may lack the effect of a hole. Such a log must not lead or serve clients.
+
+        It has its end, so it can still copy a leader's batches. `lift_bar` ends this state.
+        """
+        return self._content.producers.incomplete
 
     @property
-    def last_checksum(self) -> int | None:
-        """The checksum of the last batch, if this process has appended it or has a summary of the log."""
-        written = self._content.last_written
-        return self.known_checksum(self.end_offset - 1) if written is None else written.crc
+    def torn_at(self) -> int | None:
+        """The first damaged offset that was never synced, if recovery has kept the batches behind it."""
+        torn_from = self._content.durability.torn_from
+        if torn_from is None:
+            return None
+        start = max(torn_from, self.local_start_offset)
+        damage = self.integrity.next_damage(start)
+        return None if damage is None else max(start, damage.start)
 
     @property
     def producers(self) -> ProducerStates:
@@ -369,29 +380,7 @@ class Log:
         if content.purged_to > content.end_offset:  # an unfinished copy was elected
             content.store_purge(content.end_offset)
             content.durability.names_changed = True
-        last = self.recovered_end
-        if last is not None and last.header.partition_leader_epoch > epoch:
-            # The last batch has a corrupt epoch, and followers would refuse it. The verification gives the
-            # batch the epoch of its predecessor, or this epoch if it has no predecessor.
-            self.integrity.mark_all_unverified()
-            if last.previous_end <= content.log_start:
-                content.assign_epoch(epoch, last.previous_end)
         content.assign_epoch(epoch, content.end_offset)
-
-    def correct_epochs(self, starts: Sequence[EpochStart]) -> bool:
-        """Take the last epochs of a replica with the same records. Returns whether this log's differed.
-
-        The verification then corrects the batch that contradicts them. `starts` must not be empty.
-        """
-        content, first = self._content, starts[0]
-        earlier = [entry for entry in content.epochs.entries if entry.start_offset < first.start_offset]
-        corrected = EpochCache([*earlier, *starts])
-        fits = not earlier or earlier[-1].epoch <= first.epoch
-        if not fits or corrected.latest != self.latest_epoch or corrected.entries == content.epochs.entries:
-            return False
-        content.replace_epochs(corrected)
-        self.integrity.mark_all_unverified()
-        return True
 
     # Reading.
 
@@ -411,19 +400,12 @@ class Log:
         if offset >= up_to:
             return EMPTY_SLICE
         active = content.segments.active
-        is_fresh = offset >= active.base_offset and offset >= self.integrity.fresh_from  # saves a call
-        if not is_fresh and (continued := self.integrity.read_on(offset, max_bytes, up_to)) is not None:
-            return continued
+        if offset < active.base_offset or offset < self.integrity.fresh_from:  # saves a call
+            return self.integrity.read(offset, max_bytes, up_to, at_least_one)
         try:
-            if offset >= active.base_offset:
-                found = active.read(offset, max_bytes, up_to, at_least_one)
-            else:
-                found = content.segments.read_closed(offset, max_bytes, up_to, at_least_one)
+            return active.read(offset, max_bytes, up_to, at_least_one)
         except KafkaError as error:
             raise self.integrity.unreadable(offset) from error
-        return (
-            self.integrity.confirm(found, offset) if not is_fresh and (found.size or at_least_one) else found
-        )
 
     def read_at_hand(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool = True) -> LogSlice:
         """As `read`, without waiting. If the slice has an `awaited` load, read again after that load."""
@@ -438,7 +420,7 @@ class Log:
         """Pass the segments that compaction has left without records. The result stays below `up_to`."""
         segments = self._content.segments
         for segment in islice(segments.all, segments.holding(offset), None):
-            if segment.size != BATCH_OVERHEAD or segment.hole is not None or segment.next_offset >= up_to:
+            if segment.size != BATCH_OVERHEAD or segment.damage or segment.next_offset >= up_to:
                 break
             offset = segment.next_offset
         return offset
@@ -485,9 +467,7 @@ class Log:
 
     def first_undecided_at(self, offset: int) -> int | None:
         """The `first_undecided` after a truncation at `offset`. Raises StorageError."""
-        content = self._content
-        states = restore_producers(content.snapshots, content.segments.all, offset, content.producer_expiry)
-        return states.first_undecided()
+        return self._content.producers_at(offset).first_undecided()
 
     def last_stable_offset(self, high_watermark: int) -> int:
         """The offset below which every transaction has a replicated marker."""
@@ -499,14 +479,10 @@ class Log:
     def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]]:
         """(producer id, first offset) of the aborted transactions with records in [start, end).
 
-        Raises StorageError, or KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide an outcome.
+        Raises KafkaError(CORRUPT_MESSAGE) if the log is barred.
         """
-        if gap := self._content.producers.gap:
-            self.integrity.refuse_transactions(max(start, gap.start), min(end, gap.end))
-        for base_offset in self.integrity.damaged:
-            segment = self._content.segments.all[self._content.segments.holding(base_offset)]
-            if (hole := segment.hole) is not None:
-                self.integrity.refuse_transactions(max(start, hole.undecided_from), min(end, hole.offset))
+        if self._content.producers.incomplete:
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a damaged batch may hide the end of a transaction")
         return self._content.segments.aborted_transactions(start, end)
 
     def last_timestamp_of(self, producer: ProducerState) -> int:
@@ -536,8 +512,8 @@ class Log:
         """Truncate the log, epochs and producer state from `offset` on.
 
         `end_offset` is then at most the start of that offset's batch. An offset in the remote head empties
-        the log at its start, since the producers' state there is unknown. Without `keeps_holes`, corrupt or
-        missing batches just before `offset` go too (see `damaged_truncation`).
+        the log at its start, since the producers' state there is unknown. Without `keeps_holes`, a hole
+        just before `offset` goes too (see `truncation.truncate_segment`).
         Raises StorageError, KafkaError.
         """
         content = self._content
@@ -549,12 +525,9 @@ class Log:
         if busy is not None or offset > content.end_offset:
             return busy
         content.check_usable()
-        gap_before = self.producers.gap
         with content.segments.files.insisting_on_reads():
             busy = truncation.truncate(content, offset, keeps_holes=keeps_holes)
-        self.integrity.forget_truncated()
-        if self.producers.gap not in (None, gap_before):
-            self.integrity.mark_all_unverified()  # the next verification locates the damage
+        self.integrity.refresh()
         return busy
 
     def reset_to(self, offset: int) -> Busy | None:
@@ -562,7 +535,7 @@ class Log:
         if (busy := self.busy()) is not None:
             return busy
         truncation.reset(self._content, offset)
-        self.integrity.forget_truncated()
+        self.integrity.refresh()
         return None
 
     def begin_at_remote_end(
@@ -583,7 +556,7 @@ class Log:
             return busy
         on_emptied()
         taking = truncation.taking_remote_head(self._content, remote, states, on_taken)
-        self.changes.submit(taking, ChangeKind.BARRIER, self.integrity.forget_truncated)
+        self.changes.submit(taking, ChangeKind.BARRIER, self.integrity.refresh)
         return None
 
     def request_start(self, offset: int) -> None:
@@ -621,7 +594,7 @@ class Log:
         policy = RetentionPolicy.of_log(self.config, now_ms, finished_end=finished_end, by_age=by_age)
         deleted = delete_expired_segments(self._content, policy, limit, at_most, urgently=urgently)
         if deleted:
-            self.integrity.forget_deleted()
+            self.integrity.refresh()
         return deleted
 
     def close_due_segments(
@@ -632,8 +605,7 @@ class Log:
         Segments are due by the local retention, or by damage. `urgently` makes the older half due in any
         case. Raises StorageError.
         """
-        damaged = self.integrity.damaged
-        return offloading.close_due_segments(self._content, damaged, limit, now_ms, urgently=urgently)
+        return offloading.close_due_segments(self._content, limit, now_ms, urgently=urgently)
 
     def offload(self, due: offloading.DueSegments, limit: int, at_most: int) -> int | Busy:
         """Remove up to `at_most` due and synced segments below `limit`; return their number.
@@ -641,7 +613,7 @@ class Log:
         Raises StorageError.
         """
         removed = offloading.offload(self._content, due, limit, at_most, partial(_check_bucket_has, self))
-        self.integrity.forget_deleted()
+        self.integrity.refresh()
         return removed
 
     def take_expired_files(self, now_ms: int, *, urgently: bool = False) -> list[ExpiredFile]:
@@ -659,13 +631,19 @@ class Log:
 
     # Repairing and moving.
 
-    def prepare_repair(self) -> LogSteps[None]:
-        """Close the active segment if `repairing` needs that. Raises StorageError."""
-        return repair.prepare_repair(self._content, self.integrity)
+    def repair_segment(
+        self, base_offset: int, chunk: int, given_up: range = repair.NOTHING
+    ) -> repair.RepairSteps[bool]:
+        """See `logstore.recovery.repair`."""
+        return repair.repair_segment(self._content, self.integrity, base_offset, chunk, given_up)
 
-    def repairing(self, high_watermark: int, chunk: int) -> AbstractContextManager[repair.Repair]:
-        """See `logstore.recovery.repair.repairing`."""
-        return repair.repairing(self._content, self.integrity, high_watermark, chunk)
+    def replace_compacted(self, chunk: int) -> repair.RepairSteps[bool]:
+        """See `logstore.recovery.repair`."""
+        return repair.replace_compacted(self._content, self.integrity, chunk)
+
+    def lift_bar(self) -> LogSteps[None]:
+        """See `logstore.recovery.repair`."""
+        return repair.lift_bar(self._content)
 
     def copy_to(self, directory: str) -> LogCopy:
         """Prepare a copy of the log's files in `directory`."""
@@ -686,11 +664,16 @@ class Log:
         """The offset below which all records survive a power loss."""
         return self._content.durability.recovery_point
 
-    @property
-    def has_unsynced_closed_segments(self) -> bool:
-        """Whether a closed segment has unsynced data, or the manifest has yet to be written."""
+    def prepare_periodic_sync(self) -> bool:
+        """Queue a write of the unsaved entries. Returns whether any record or file of the log is unsynced."""
         content = self._content
-        return content.durability.has_unsynced_closed_segments(content.segments) or content.lacks_manifest
+        if content.failure is not None:
+            return False
+        has_entries = bool(content.segments.active.entries.unsaved)
+        if has_entries:
+            self.changes.submit(content.saving_entries(), ChangeKind.BACKGROUND)
+        has_records = self.recovery_point < content.end_offset and content.durability.torn_from is None
+        return has_entries or has_records or bool(content.durability.unsynced) or content.lacks_manifest
 
     @property
     def needs_sync(self) -> bool:
@@ -710,6 +693,7 @@ class Log:
         """Make all records durable, in this thread. No shell may serve the log. Raises StorageError."""
         if self.changes.is_served:
             violated("the event loop never syncs a log", log=self.directory)
+        self.prepare_periodic_sync()
         end, files = self.end_offset, self.files_to_sync()
         assert not isinstance(files, Busy), "only a served log is ever busy"
         for file in files:
@@ -743,7 +727,7 @@ class Log:
         Raises StorageError.
         """
         self.changes.require_none(ChangeKind.BACKGROUND, "close")
-        summary = None if self.integrity.has_findings else summarize(self._content, self.recovered_end)
+        summary = None if self.integrity.has_findings else summarize(self._content)
         self.close(clean=summary is None)
         return summary
 

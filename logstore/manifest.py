@@ -73,8 +73,8 @@ class Listing(msgspec.Struct, frozen=True, omit_defaults=True):
             ListedSegment(
                 segment.base_offset,
                 segment.next_offset,
-                _SHORT if segment.hole else segment.size,
-                bool(segment.aborted),
+                _SHORT if segment.lacks_end else segment.size,
+                bool(segment.aborted) or segment.aborted.is_lost,
             )
             for segment in segments[len(known) : -1]
         )

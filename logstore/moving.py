@@ -4,7 +4,7 @@ The copy goes in rounds. Each round brings the copy up to date, and syncs the co
 rest without a pause, so both directories have the same bytes, and the log can go on in the copy
 (`Log.relocate`).
 
-Batches are copied once. A segment is copied again if it was truncated, replaced or corrected meanwhile.
+Batches are copied once. A segment is copied again if it was truncated or replaced meanwhile.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ import msgspec
 
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.content import LogContent
-from logstore.disk.files import LOG, path_of, read_whole, write_whole
+from logstore.disk.files import ENTRIES, LOG, path_of, read_whole, write_whole
 from logstore.disk.storage import Storage, StorageError, write_paced
 from logstore.manifest import MANIFEST
+from logstore.segments.entries import SLOT
 from logstore.segments.segment import Segment
 from logstore.steps import LogSteps, in_thread, run
 
@@ -43,6 +44,7 @@ class _Copied(msgspec.Struct):
     segment: Segment
     edits: int
     size: int = 0
+    entries_size: int = 0
     is_synced: bool = False
     small_files_version: tuple[int, ...] | None = None
     """The `_small_files_version` when the small files of the closed segment were copied."""
@@ -179,6 +181,12 @@ class LogCopy:
                     raise ShortSegmentError(f"{segment.file.path} is shorter than {end} bytes")
             if durable:
                 yield from in_thread(target.sync)
+        if self._content.config.keeps_entries and self._is_current(copied):
+            source, path = segment.path(ENTRIES), path_of(self.directory, segment.base_offset, ENTRIES)
+            copy = partial(_copy_entries, self._storage, source, path, copied.entries_size, durable=durable)
+            copied.entries_size = yield from in_thread(copy)
+            if not durable:
+                self._content.durability.note_written(source)
         copied.is_synced = durable
 
     def _copy_small_files(self, *, durable: bool) -> LogSteps[None]:
@@ -187,7 +195,7 @@ class LogCopy:
         names = [
             name
             for name, offset in _log_files(self._storage, content.directory).items()
-            if not name.endswith(LOG)
+            if not name.endswith((LOG, ENTRIES))
             and not (name in self._synced_files and self._has_current_small_files(offset))
         ]
         for name in names:
@@ -207,7 +215,7 @@ class LogCopy:
         self._segments = {base: copied for base, copied in self._segments.items() if self._is_current(copied)}
         wanted = _log_files(self._storage, self._content.directory)
         for name, offset in _log_files(self._storage, self.directory).items():
-            if name not in wanted or (name.endswith(LOG) and offset not in self._segments):
+            if name not in wanted or (name.endswith((LOG, ENTRIES)) and offset not in self._segments):
                 self._synced_files.discard(name)
                 yield from in_thread(partial(self._storage.remove, f"{self.directory}/{name}"))
 
@@ -227,6 +235,25 @@ def _copy_range(
     data = read_at(position, size)
     write_at(position, data)
     return len(data)
+
+
+def _copy_entries(storage: Storage, source: str, target: str, start: int, *, durable: bool) -> int:
+    """Copy the entries from the byte `start` on, and then the first slot. Returns the size of the copy."""
+    if not start:
+        storage.remove(target)
+    if not storage.exists(source):
+        return 0
+    with (
+        contextlib.closing(storage.open(source)) as old,
+        contextlib.closing(storage.open(target, create=True)) as new,
+    ):
+        size = old.size()
+        for position in range(start, size, CHUNK):
+            new.write_at(position, old.read_at(position, min(CHUNK, size - position)))
+        new.write_at(0, old.read_at(0, SLOT))
+        if durable:
+            new.sync()
+    return size
 
 
 def _copy_file(storage: Storage, source: str, target: str, *, is_synced: bool, durable: bool) -> bool:

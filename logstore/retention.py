@@ -76,7 +76,7 @@ def count_expired(
             if count >= at_most or segment.next_offset > end or is_empty_and_active:
                 break
             # A segment that lacks batches has no known age or size. It goes only along with a later segment.
-            if segment.hole is not None and segment.next_offset > start:
+            if segment.lacks_end and segment.next_offset > start:
                 continue
             if not expires(_LocalSegment(segment, future_from_ms)):
                 break
@@ -167,7 +167,6 @@ def remove_segments(
     if not count:
         return content.changes.busy() or 0
     taken = segments.take_first(count)
-    content.producers.forget_deleted_gap(segments.first_offset)
     content.changes.submit(_deleting(content, taken, segments.first_offset), ChangeKind.BACKGROUND)
     return count
 

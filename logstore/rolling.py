@@ -44,13 +44,14 @@ def _rolling_or_keeping_error(content: LogContent) -> Change:
 
 def rolling(content: LogContent) -> Change:
     """The roll itself, as a part of a BARRIER change. Raises StorageError."""
+    yield from content.saving_entries()
     segments, offset = content.segments, content.end_offset
     storage, path = segments.files.storage, path_of(content.directory, offset, LOG)
-    save_snapshot = content.snapshots.saving(offset, content.producers)
+    save_snapshot = None if content.is_barred else content.snapshots.saving(offset, content.producers)
     save_indexes = segments.active.saving()
 
     def write() -> list[str]:
-        unsynced = [save_snapshot(), *save_indexes()]
+        unsynced = [*([save_snapshot()] if save_snapshot else []), *save_indexes()]
         write_whole(storage, path, b"")
         return unsynced
 

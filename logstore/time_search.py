@@ -83,14 +83,17 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
         if segment.base_offset >= up_to:
             return None
         largest, _ = segment.largest_timestamp
+        found = None
         # The index has no timestamp if producers omitted the max timestamp from their headers.
         if segment.next_offset > start and (largest >= timestamp or largest == NO_TIMESTAMP):
             found = yield from _first_in(segment, timestamp, start)
             segments.keep_warm(segment)
-            if found is not None:
-                return found if found.offset < up_to else None
-        if (hole := segment.hole) is not None and segment.next_offset > start and hole.offset < up_to:
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {hole.offset} are missing")
+        for damage in segment.damage:
+            is_earlier = max(start, damage.start) < min(damage.end, up_to if found is None else found.offset)
+            if is_earlier and damage.is_located and damage.largest_timestamp >= timestamp:
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {damage.start} is damaged")
+        if found is not None:
+            return found if found.offset < up_to else None
     return None
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
+from kafkawire.records import BatchHeader
 from logstore.busy import Busy
 from logstore.changes import Change, ChangeKind
 from logstore.checkpoints import LEADER_EPOCHS, epochs_text
@@ -22,10 +23,13 @@ from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.invariants import violated
 from logstore.manifest import Listing
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import restore_producers
+from logstore.recovery.state import ProducerReplay
 from logstore.remote.remote_log import RemoteLog
+from logstore.segments.damage import Damage, add_damage
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import FileSync
+from logstore.segments.walk import Batch, LogFacts, walk_here
+from logstore.steps import run
 
 
 def truncate(content: LogContent, offset: int, *, keeps_holes: bool) -> Busy | None:
@@ -55,8 +59,9 @@ def truncate(content: LogContent, offset: int, *, keeps_holes: bool) -> Busy | N
 def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
     content.note_truncation(offset)
     active = content.segments.active
-    content.segments.truncate(offset, keeps_holes=keeps_holes)
+    content.segments.drop_after(offset)
     truncated = content.segments.active
+    ends_in_hole = truncate_segment(truncated, content.facts, offset, keeps_holes=keeps_holes)
     end = content.end_offset = truncated.next_offset
     content.durability.lower(end)
     content.cleaned_to = min(content.cleaned_to, end)
@@ -64,10 +69,12 @@ def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
     content.log_start = min(content.log_start, end)
     content.update_manifest()
     content.snapshots.remove_after(end)
-    if content.producers.depends_on(end):
-        segments, expiry = content.segments.all, content.producer_expiry
-        content.producers = restore_producers(content.snapshots, segments, end, expiry)
-    if truncated.hole is not None:
+    torn_from = content.durability.torn_from
+    stays_barred = content.epochs.is_guessed or (torn_from is not None and torn_from < end)
+    if content.producers.depends_on(end) and not stays_barred:
+        replay = ProducerReplay(content.snapshots, content.facts, content.producer_expiry)
+        content.producers = run(replay.derive(content.segments.all, end))
+    if ends_in_hole:
         _roll_behind_hole(content)
     # The removal of snapshots can wait for the next sync. After a power loss, recovery detects stale files.
     content.durability.names_changed = True
@@ -77,15 +84,39 @@ def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
     content.changes.submit(change, ChangeKind.BARRIER)
 
 
+def truncate_segment(segment: Segment, facts: LogFacts, offset: int, *, keeps_holes: bool) -> bool:
+    """Forget the batch that contains `offset`, and all later batches. Returns whether a hole is now last.
+
+    Damage must not move the end of an electable follower's truncation. If that follower were elected with a
+    shorter log, the other replicas would drop committed records too. So `keeps_holes` keeps the part of a
+    hole that lies below `offset`. Any other replica ends before the hole, since it may be told to truncate
+    inside a batch, and no fetch could continue there.
+    """
+    position, end, ends_in_hole = 0, segment.base_offset, False
+    last: list[tuple[int, BatchHeader]] = []
+    for found in walk_here(segment, facts, start=offset - 1, headers_only=True):
+        if found.position > position:  # the walk has begun within the segment
+            position, end = found.position, min(found.start, offset)
+        if isinstance(found, Batch) and found.end <= offset:
+            last.append((found.position, found.header))
+            position, end, ends_in_hole = found.end_position, found.end, False
+        elif isinstance(found, Damage) and found.start < offset and (keeps_holes or found.end < offset):
+            add_damage(segment.damage, found)
+            position, end, ends_in_hole = found.end_position, min(found.end, offset), True
+        else:
+            break
+    segment.truncate(position, end, last)
+    return ends_in_hole
+
+
 def _roll_behind_hole(content: LogContent) -> None:
     """Begin a segment at the log's end. Only its name can tell the next start where the hole ends."""
     segments, end = content.segments, content.end_offset
     segments.active.save_aborted()
     with contextlib.suppress(StorageFullError):  # the batches can replace these files
-        content.durability.unsynced += [
-            *segments.active.save(),
-            content.snapshots.save(end, content.producers),
-        ]
+        content.durability.unsynced += segments.active.save()
+        if not content.is_barred:
+            content.durability.unsynced.append(content.snapshots.save(end, content.producers))
     segments.roll(end, content.config, content.now_ms)
     content.update_manifest()
 
@@ -95,14 +126,17 @@ def _truncating_files(
 ) -> Change:
     if has_new_active:  # a power loss must neither restore a dropped segment, nor drop a new one
         yield DirectoryNames(content.storage, content.directory)
-    file = truncated.file
+    file, entries = truncated.file, truncated.entries
+    yield from content.changes.in_thread(
+        entries.truncating(truncated.size, content.durability.recovery_point)
+    )
     yield from content.changes.in_thread(file.truncating(truncated.size))
     file.note_truncated()
     file.edits += 1  # a load that has begun meanwhile may have read the dropped bytes
     yield file.for_write_back()  # so that no power loss mixes old and new bytes
     if has_dropped_epochs:  # not earlier: batches that a power loss restores would contradict the checkpoint
         # Recovery could not rebuild a torn checkpoint from the batches of a hole.
-        yield from content.saving_epochs(durable=truncated.hole is not None)
+        yield from content.saving_epochs(durable=bool(truncated.damage))
 
 
 def reset(content: LogContent, offset: int) -> None:
@@ -121,6 +155,7 @@ def _drop_all(content: LogContent, offset: int, *, keeps_purges: bool) -> None:
         if content.purges.end and not keeps_purges:
             content.purges.store(0)
         content.epochs.truncate_end(0)
+        content.epochs.is_guessed = False
 
 
 def _replace_segments(content: LogContent, offset: int) -> None:

@@ -28,7 +28,7 @@ from kafkawire.records import (
     headers,
 )
 from logstore.config import CREATE_TIME, LogConfig
-from logstore.producers.replay import control_of
+from logstore.segments.scan import control_of
 
 _LZ4 = Compression.LZ4.value
 _PLAUSIBLE_LZ4_BLOCKS = 512

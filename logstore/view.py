@@ -8,14 +8,16 @@ offset. Nothing in this module changes a record or a file. A read that meets dam
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import takewhile
 
-from kafkawire.errors import KafkaError
-from kafkawire.records import BatchHeader
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import BatchHeader, headers
 from logstore.content import LogContent
 from logstore.epochs import EpochStart
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import load_producers, replay_range
 from logstore.recovery.integrity import Integrity
+from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.loads import Loads
 from logstore.segments.segment import SegmentView
 from logstore.segments.slices import LogSlice
@@ -147,9 +149,20 @@ class LogView:
     def confirm_gap(self, offset: int, up_to: int) -> None:
         """Raise KafkaError if `offset` is missing because of damage, and not because of compaction."""
         _, found = self.find_batches(offset, 1, up_to)
-        self._integrity.confirm(found, offset)
+        self._integrity.confirm(found, offset, up_to)
 
     # Producers.
+
+    def aborts_between(self, start: int, end: int) -> list[AbortedTransaction]:
+        """The aborted transactions whose markers lie in [start, end). Raises KafkaError in a barred log."""
+        found = list(
+            takewhile(lambda each: each.last_offset < end, self._content.segments.aborted_from(start))
+        )
+        if self._content.is_barred:
+            batches = self.read_unverified(start, 2**31, end)
+            if any(header.is_control for _, header in headers(batches.present())):
+                raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "damage may hide a transaction's start")
+        return found
 
     def knows_producer(self, producer_id: int) -> bool:
         """Whether the log has this producer, and has not expired the producer."""
@@ -162,4 +175,6 @@ class LogView:
     def replay_producers(self, states: ProducerStates, start: int, end: int) -> LogSteps[None]:
         """Apply the batches in [start, end) to the caller's `states`."""
         content = self._content
-        return replay_range(states, tuple(content.segments.all), start, end, content.producer_expiry)
+        return replay_range(
+            states, tuple(content.segments.all), content.facts, start, end, content.producer_expiry
+        )

@@ -16,18 +16,6 @@ class EpochStart(NamedTuple):
     offset: int
 
 
-class LastBatch(NamedTuple):
-    """The last batch of a log.
-
-    `checksum` does not cover the batch's `base_offset` and leader epoch. The batch before ends at
-    `previous_end`. Both offsets are the log end if no recovery had to take those fields from the disk.
-    """
-
-    checksum: int
-    base_offset: int
-    previous_end: int
-
-
 class LogEnd(NamedTuple):
     """The end of a replica's log, which stays as it is during the leaderless `leader_epoch`.
 

@@ -11,8 +11,8 @@ Each fetch states the follower's health. Such a replica still takes new records,
 - A follower whose repair has failed is copied anew. Its log may have the last good copy of some batch, so the
   leader first verifies its own whole log. The follower is emptied only once it cannot be elected, and leaves
   the ISR for that only while `min.insync.replicas` others remain.
-- A leader that may have forgotten a producer's batch takes no records while it can hand over. It would store
-  the producer's retry again.
+- A barred follower cannot lead, and its fetch acknowledges a hole. So it never joins the ISR, and leaves the
+  ISR unless `min.insync.replicas` needs it.
 - A follower cannot fetch past an unreadable batch. If that batch was never committed, the follower joins the
   ISR without it, and the hand-over ends the batch.
 """
@@ -47,9 +47,9 @@ def _fit_to_lead(leader: LeaderRole) -> frozenset[int]:
     return leader.isr.committed.members - leader.damaged.keys() - leader.full - {leader.local_id}
 
 
-def could_store_twice(leader: LeaderRole, log: Log) -> bool:
-    """Whether the leader may not recognise a producer's retry, and an intact follower can take over."""
-    return log.producers.incomplete and log.integrity.is_suspect and bool(_fit_to_lead(leader))
+def is_barred(leader: LeaderRole, follower_id: int) -> bool:
+    """Whether a follower has reported that its log is barred."""
+    return bool(leader.damaged.get(follower_id, 0) & ReplicaHealth.BARRED)
 
 
 def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> bool:
@@ -76,7 +76,8 @@ def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> b
 
 def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a follower is beyond repair, and the leader has found its own log intact since."""
-    return leader.damaged.get(follower_id) == ReplicaHealth.BEYOND_REPAIR and not log.integrity.is_suspect
+    is_beyond_repair = bool(leader.damaged.get(follower_id, 0) & ReplicaHealth.BEYOND_REPAIR)
+    return is_beyond_repair and not log.integrity.is_suspect
 
 
 def should_stay_out(leader: LeaderRole, log: Log, follower_id: int) -> bool:
@@ -86,7 +87,8 @@ def should_stay_out(leader: LeaderRole, log: Log, follower_id: int) -> bool:
         has_other_follower = bool(leader.isr.committed.members - {leader.local_id, follower_id})
         would_be_preferred = follower_id == leader.replicas[0] and has_other_follower
         return is_new_copy or would_be_preferred or bool(_fit_to_lead(leader))
-    return awaits_new_copy(leader, log, follower_id)  # only a replica outside the ISR may be emptied
+    # Only a replica outside the ISR may be emptied.
+    return is_barred(leader, follower_id) or awaits_new_copy(leader, log, follower_id)
 
 
 def may_be_emptied(leader: LeaderRole, log: Log, follower_id: int) -> bool:

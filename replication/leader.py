@@ -99,7 +99,6 @@ class LeaderRole:
         "in_sync",
         "is_isr_settled",
         "is_proposal_sent",
-        "lacks_producers",
         "local_id",
         "maximal",
         "offline",
@@ -130,8 +129,6 @@ class LeaderRole:
         self.retry_isr_at = 0.0
         self.full: set[int] = set()
         """The replicas whose disks are full, the leader included; see `full_replicas`."""
-        self.lacks_producers = False
-        """Whether damage hid batches from the producer state when the leadership began."""
         self.reserve_taken = 0
         """Bytes of dead letters that were appended since the partition ran out of room."""
         self.damaged: dict[int, int] = {}

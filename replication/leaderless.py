@@ -14,7 +14,7 @@ from kafkawire.aliases import TopicIdPartition
 from logstore.log import Log
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.image import PartitionImage
-from metadata.log_ends import REPORTED_EPOCHS, EpochStart, LastBatch, LogEnd
+from metadata.log_ends import REPORTED_EPOCHS, EpochStart, LogEnd
 from replication.partition import LocalReplica
 
 
@@ -69,16 +69,6 @@ class LeaderlessReplicas:
         for key in keys:
             del self._due[key]
         return tuple(_report(key, self._waiting[key], now) for key in keys)
-
-    def last_batch(self, report: LogEnd) -> LastBatch | None:
-        """The last batch of a log that was just reported, if it is known without a read."""
-        replica = self._waiting[report.topic_id.bytes, report.partition].replica
-        if replica is None:
-            return None
-        if (last := replica.log.recovered_end) is not None:
-            return LastBatch(last.header.crc, last.header.base_offset, last.previous_end)
-        checksum = replica.log.last_checksum
-        return None if checksum is None else LastBatch(checksum, report.end_offset, report.end_offset)
 
 
 def _report(key: TopicIdPartition, waiting: _Waiting, now: float) -> LogEnd:

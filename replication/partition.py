@@ -25,8 +25,8 @@ from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.damaged_replicas import (
-    could_store_twice,
     damaged_to_drop,
+    is_barred,
     is_stuck_at_uncommitted,
     may_be_emptied,
     should_stay_out,
@@ -93,6 +93,7 @@ class LocalReplica:
         self.postponed_image: PartitionImage | None = None
         """The image whose role the replica takes after the queued changes of its log."""
         self.role: ReplicaRole = OfflineRole(-1)
+        high_watermark = min(high_watermark, log.witnessed_to)
         self.high_watermark = min(max(high_watermark, log.local_start_offset), log.end_offset)
         """The offset below which records are committed. Only `_set_high_watermark` changes it."""
         self.partition_epoch = -1
@@ -120,6 +121,8 @@ class LocalReplica:
     @property
     def fitness(self) -> int:
         """The `ReplicaHealth` to tell the leader. Each lasting reason to refuse reads must show here."""
+        if self.log.is_barred and self.log.config.keeps_entries:  # earlier releases do not know this value
+            return self.health | ReplicaHealth.BARRED
         if self.health or not self.log.compaction.is_behind or not self.log.config.shares_cleanings:
             return self.health
         return ReplicaHealth.UNCLEANED
@@ -148,7 +151,8 @@ class LocalReplica:
 
     def durable_end(self) -> int:
         """The offset up to which this replica may acknowledge: the log end, or the synced end if required."""
-        if self.settings.sync_before_acknowledging:
+        # A torn log cannot raise its recovery point, and its leader counts none of its acknowledgements.
+        if self.settings.sync_before_acknowledging and self.log.torn_at is None:
             return min(self.log.recovery_point, self.log.end_offset)
         return self.log.end_offset
 
@@ -206,12 +210,12 @@ class LocalReplica:
         self.configure(self._configured)
 
     def _must_wait_to_lead(self, image: PartitionImage) -> bool:
-        """Whether the replica is elected, and a queued change blocks appends or raises the log start."""
+        """Whether an elected replica is barred, or a queued change blocks appends or raises the log start."""
         leads_already = isinstance(self.role, LeaderRole) and self.role.epoch == image.leader_epoch
         if image.leader != self.local_id or leads_already:
             return False
         is_start_rising = self.log.requested_start > self.log.start_offset
-        return self.log.changes.blocks_appends or is_start_rising
+        return self.log.changes.blocks_appends or is_start_rising or self.log.is_barred
 
     def _may_wait_as_leader(self) -> bool:
         """Whether a leader that is elected again keeps its old epoch until a queued change has ended.
@@ -244,6 +248,8 @@ class LocalReplica:
     def _set_role(self, role: ReplicaRole) -> None:
         if role.epoch < self.role.epoch:
             violated("a replica's leader epoch never falls", replica=self, role=role)
+        if isinstance(role, LeaderRole) and self.log.is_barred:
+            violated("a barred log never leads", replica=self, role=role)
         if isinstance(role, LeaderRole) and self.high_watermark > role.start_offset:
             violated("a new leader has all records below its high watermark", replica=self, role=role)
         self.role = role
@@ -264,7 +270,6 @@ class LocalReplica:
                 role.tenure = earlier.tenure
             for hold in self.holds.all:
                 hold.began_to_lead(self, role)
-            role.lacks_producers = self.log.producers.incomplete and self.log.config.keeps_manifest
             self._set_role(role)
             self.notify_watchers()
         role.eligible, role.offline, role.adding = image.elr, image.offline, image.adding
@@ -317,12 +322,6 @@ class LocalReplica:
         leader = self.check_append(acks)
         if self.holds.on_appends:
             self._check_holds(leader, origin, now, is_urgent)
-        may_miss_a_retry = leader.lacks_producers and origin is not Origin.COORDINATOR
-        if may_miss_a_retry and could_store_twice(leader, self.log):
-            raise KafkaError(
-                ErrorCode.KAFKA_STORAGE_ERROR,
-                "the leader's log is damaged, so it is handing over the leadership",
-            )
         appended = self.log.append_as_leader(records, leader.epoch, now_ms, origin=origin)
         if isinstance(appended, LogAppendInfo):
             if not appended.duplicate:
@@ -499,12 +498,20 @@ class LocalReplica:
         before = leader.damaged.pop(broker_id, ReplicaHealth.INTACT)
         if is_damaged and broker_id in leader.replicas:
             leader.damaged[broker_id] = health
-            is_newly_beyond_repair = health == ReplicaHealth.BEYOND_REPAIR and before != health
+            is_newly_beyond_repair = health & ~before & ReplicaHealth.BEYOND_REPAIR
             if is_newly_beyond_repair and broker_id != self.local_id:
                 # The follower may have the last good copy of a batch, so this log is verified first.
-                self.log.integrity.mark_all_unverified()
+                self.log.integrity.mark_all_unchecked()
         leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
         self.propose_to_remove(leader, leaving, now)
+
+    def cut_at_hole(self, offset: int) -> Busy | None:
+        """End a torn log at a hole that no replica fills, after setting the rest aside. See `Busy`."""
+        if not isinstance(self.role, OfflineRole) or offset != self.log.torn_at:
+            violated(
+                "only an unsynced hole ends a log, and only before it leads", replica=self, offset=offset
+            )
+        return self.set_aside(offset) or self._truncate(offset)
 
     # -- the leader's end of replication ------------------------------------------------------------
 
@@ -692,7 +699,7 @@ class LocalReplica:
     def _proposes_to_add(self, leader: LeaderRole, broker: int, now: float) -> bool:
         """As `LeaderRole.proposes_to_add`. A hold may demand more than the high watermark."""
         is_unwanted = bool(leader.damaged) and should_stay_out(leader, self.log, broker)
-        if is_unwanted and not self._is_under_min_isr(leader):
+        if is_unwanted and (is_barred(leader, broker) or not self._is_under_min_isr(leader)):
             return False
         joins_at = self.high_watermark
         for hold in self.holds.all:
@@ -727,7 +734,7 @@ class LocalReplica:
         the leader: a consumer that is wrongly told of a missing offset skips or repeats records.
         Raises KafkaError NOT_LEADER_OR_FOLLOWER, or OFFSET_OUT_OF_RANGE below the leader's log start.
         """
-        if self.confirmed_start is None or not self.is_in_isr:
+        if self.confirmed_start is None or not self.is_in_isr or self.log.is_barred:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if offset < self.confirmed_start:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)

@@ -132,6 +132,8 @@ class Replicas:
         """Replicas whose logs must come from a backup. They count as absent until `resume_unbuilt`."""
         self.candidates: dict[LocalReplica, Candidacy] = {}
         """Elected replicas of tiered topics, which have no role until `let_lead`."""
+        self.barred_winners: dict[LocalReplica, PartitionImage] = {}
+        """Elected replicas whose logs are barred. They have no role until `resume_unbarred`."""
         self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
         self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
@@ -529,6 +531,13 @@ class Replicas:
         candidate.update(self.candidates.pop(candidate).image, self.broker_epoch_if_eligible, self._now)
         self._on_late_role()
 
+    def resume_unbarred(self, partition: LocalReplica) -> None:
+        """Let one of the `barred_winners` lead if its bar is lifted. Raises StorageError."""
+        is_present = self.up_to_date(partition.key) is partition
+        if is_present and partition in self.barred_winners and not partition.log.is_barred:
+            self._give_role(partition, self.barred_winners[partition], self._now)
+            self._on_late_role()
+
     def resume_after_change(self, partition: LocalReplica) -> None:
         """Go on with whatever has waited for a queued change of a log. Raises StorageError."""
         if self.up_to_date(partition.key) is not partition or partition.log.failed is not None:
@@ -555,9 +564,14 @@ class Replicas:
 
     def _give_role(self, partition: LocalReplica, image: PartitionImage, now: float) -> None:
         before = partition.role
-        waits = self._note_candidacy(partition, image, now)
-        image_to_apply = replace(image, leader=NO_LEADER) if waits else image
+        is_barred = partition.log.is_barred and image.leader == self.local_id
+        waits = self._note_candidacy(partition, replace(image, leader=NO_LEADER) if is_barred else image, now)
+        image_to_apply = replace(image, leader=NO_LEADER) if waits or is_barred else image
         partition.update(image_to_apply, self.broker_epoch_if_eligible, now)
+        if partition.log.is_barred and image.leader == self.local_id:  # a hold may have truncated the log
+            self.barred_winners[partition] = image
+        elif self.barred_winners:
+            self.barred_winners.pop(partition, None)
         self.leaderless.note(partition.key, partition, image, now)
         after = partition.role
         if before == after:
@@ -590,6 +604,7 @@ class Replicas:
             self._fetchers_changed[partition.role.leader_id] = None
         partition.close()
         self.candidates.pop(partition, None)
+        self.barred_winners.pop(partition, None)
         self.leaderless.forget(partition.key)
         del self._by_key[partition.key]
         del self._by_ref[partition.key]

@@ -8,7 +8,7 @@ example, broker 1 has written "a" at offset 7 in epoch 5, and broker 2 later wri
 2. If the epochs disagree, the follower truncates as after a fetch, and asks again.
 3. If the checksums differ, the follower removes that batch's whole epoch, and asks again.
 
-The same steps remove a last batch whose offset or epoch is corrupt, which recovery cannot tell by itself.
+The same steps remove an unverified last batch whose offset or epoch is corrupt.
 
 A fetch acknowledges the follower's log, so the partition is fetched only after the comparison has ended.
 """
@@ -76,22 +76,11 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
     if checksum == ASK_AGAIN:
         return False
     own = NO_CHECKSUM if checksum == NO_CHECKSUM else _checksum(follower.log, batch.offset)
-    is_confirmed = own != NO_CHECKSUM and own == checksum
-    if not is_confirmed and _may_end_at_wrong_offset(follower):
-        follower.truncate_to_agreement(EpochEnd(batch.epoch, batch.offset))
-        return False
     if own in (checksum, NO_CHECKSUM):
         follower.needs_comparison = False
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
     return follower.log.end_offset <= batch.offset
-
-
-def _may_end_at_wrong_offset(follower: LocalReplica) -> bool:
-    """Whether the last batch follows a gap that nothing confirms. The follower would never fetch the gap."""
-    last = follower.log.recovered_end
-    is_counted_on = follower.is_electable or follower.high_watermark == follower.log.end_offset
-    return last is not None and last.follows_gap and not is_counted_on
 
 
 def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | None:

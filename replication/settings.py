@@ -18,6 +18,8 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     replica_lag_time_max: float = 30.0
     sync_before_acknowledging: bool = False
     """With flush.messages=1 only synced records are acknowledged, so they survive a total power loss."""
+    elects_uncleanly: bool = False
+    """`unclean.leader.election.enable`: the partition would rather lose records than wait for a replica."""
     leader_throttle: ThrottleRule | None = None
     follower_throttle: ThrottleRule | None = None
     join_wait: float | None = None

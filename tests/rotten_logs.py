@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch, headers
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
+from logstore.recovery.repair import RepairSteps, Wanted
 from logstore.steps import LogStep
 
 NOW_MS = 1_700_000_000_000
@@ -94,22 +97,50 @@ def filled(*configs: LogConfig, storage: MemoryStorage | None = None) -> list[Re
     return [leader, *others]
 
 
-def repair(damaged: Log, healthy: Log, do_all: DoAll, high_watermark: int | None = None) -> None:
-    """Repair one replica from another as a broker does, without the network."""
-    whole = damaged.end_offset if high_watermark is None else high_watermark
-    with damaged.repairing(whole, 1000) as work:
-        do_all(work.copy())
-        while work.next_offset < work.up_to:
-            got = healthy.read(work.next_offset, 300, up_to=work.up_to)
-            end = got.next_offset if got.size else work.up_to
-            aborted = healthy.integrity.aborted(work.next_offset, end)
-            do_all(work.add(got.bytes(), end, aborted))
-        do_all(work.finish())
+def answer(steps: RepairSteps[bool], sources: Sequence[Log], do_all: DoAll) -> bool:
+    """Take the steps of a repair, and offer it the batches of the `sources` in turn."""
+    outcome = []
+
+    def without_requests():
+        try:
+            while True:
+                if isinstance(step := next(steps), Wanted):
+                    any(_offer(step, source) for source in sources)
+                else:
+                    yield step
+        except StopIteration as stop:
+            outcome.append(stop.value)
+
+    with contextlib.closing(steps):
+        do_all(without_requests())
+    return outcome[0]
+
+
+def _offer(wanted: Wanted, source: Log) -> bool:
+    with contextlib.suppress(KafkaError):
+        if wanted.proof is None or source.epoch_at(wanted.proof[0]) == wanted.proof[1]:
+            found = source.read(wanted.offset, 300, up_to=min(wanted.up_to, source.end_offset))
+            return wanted.offset < source.end_offset and wanted.offer(found.bytes())
+    return False
+
+
+def repair(damaged: Log, healthy: Log | Sequence[Log], do_all: DoAll, given_up: range = range(0)) -> bool:
+    """Repair a replica's first damaged segment as a broker does, without the network."""
+    sources = [healthy] if isinstance(healthy, Log) else healthy
+    is_repaired = False
+    if damaged.integrity.damaged:
+        steps = damaged.repair_segment(min(damaged.integrity.damaged), 1000, given_up)
+        is_repaired = answer(steps, sources, do_all)
+    for source in sources:
+        if not is_repaired and damaged.integrity.ranges and damaged.view.is_compacted:
+            is_repaired = answer(damaged.replace_compacted(1000), [source], do_all)
+    do_all(damaged.lift_bar())
+    return is_repaired
 
 
 def verify_all(log: Log, do_all: DoAll) -> None:
-    while do_all(log.integrity.scrub(1000)):
-        pass
+    while log.integrity.needs_scrub:
+        do_all(log.integrity.scrub(1000))
 
 
 def rot(replica: Replica, path: str, byte: int) -> None:

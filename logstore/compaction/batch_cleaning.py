@@ -22,9 +22,9 @@ from kafkawire.kernels.filtering import RecordFilter, shift_timestamps
 from kafkawire.kernels.key_map import KeyMap
 from kafkawire.records import BatchHeader, empty_batch, placeholder_batch
 from logstore.compaction.cleaned_transactions import CleanedTransactions
-from logstore.producers.replay import control_of
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
+from logstore.segments.scan import control_of
 from logstore.segments.stored_records import walk_records, walk_section
 from logstore.steps import LogSteps, in_thread
 

@@ -34,8 +34,9 @@ from logstore.content import LogContent
 from logstore.disk.storage import DirectoryNames, StorageFullError
 from logstore.invariants import violated
 from logstore.producers.expiry import ProducerExpiry
-from logstore.producers.replay import control_of, load_producers, replay_range
+from logstore.producers.replay import load_producers, replay_range
 from logstore.rolling import roll
+from logstore.segments.scan import control_of
 from logstore.segments.segment import Segment
 from logstore.segments.stored_records import walk_records
 from logstore.steps import LogSteps, in_thread
@@ -208,8 +209,8 @@ class Compaction:
         first = content.cleaned_to
         if not content.local_start <= first <= content.end_offset:
             first = content.local_start
-        if gap := content.producers.gap:
-            stable_offset = min(stable_offset, gap.start)
+        if content.producers.incomplete:
+            stable_offset = min(stable_offset, first)
         segments, config = content.segments, content.config
         if self.is_behind:
             last = segments.all[segments.holding(self._missed.end - 1)]
@@ -354,7 +355,7 @@ class _Cleaning:
             )
             segments = tuple(content.segments.all)
             never = ProducerExpiry(self._now_ms, expiration_ms=2**63)  # the log's present state decides below
-            replay = replay_range(states, segments, start, end, never)
+            replay = replay_range(states, segments, content.facts, start, end, never)
             if (yield from self._until_deleted(segments[0], replay)) is not None:
                 break
         self._last_batches = LastBatches(
@@ -396,11 +397,10 @@ class _Cleaning:
         self, keys: KeyMap, segment: Segment, transactions: CleanedTransactions
     ) -> LogSteps[bool]:
         """Collect a segment's keys; return False when the key map is full."""
-        position = 0
-        if segment.base_offset < self._cleanable.first_offset:
-            position = yield from segment.at_hand(partial(segment.locate, self._cleanable.first_offset))
-            self._content.segments.keep_warm(segment)
-        reader = BatchReader(segment, position, self._chunk)
+        content = self._content
+        start = max(self._cleanable.first_offset, content.local_start)
+        reader = BatchReader(segment, content.facts, self._chunk, start)
+        content.segments.keep_warm(segment)
         while not reader.at_end:
             header, data = yield from reader.next()
             if header.is_control:
@@ -412,13 +412,7 @@ class _Cleaning:
                     return False
             keys.end = max(keys.end, header.next_offset)
             yield None
-        self._check_whole(segment, keys.end)
         return True
-
-    def _check_whole(self, segment: Segment, end: int) -> None:
-        """Raise KafkaError if a segment's batches stop early, at `end`. A cleaning would hide the hole."""
-        if max(end, self._content.local_start) < segment.next_offset:
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batches from offset {end} on are missing")
 
     def _collect_batch(self, keys: KeyMap, header: BatchHeader, data: bytes) -> LogSteps[bool]:
         """Collect a batch's keys; return False when the key map is full."""
@@ -441,10 +435,9 @@ class _Cleaning:
         with content.cleaned_segment(group[0].base_offset, self._chunk) as cleaned:
             yield from self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
             for segment in group:
-                reader, end = BatchReader(segment, 0, self._chunk), segment.base_offset
+                reader = BatchReader(segment, content.facts, self._chunk)
                 while not reader.at_end:
                     header, data = yield from reader.next()
-                    end = header.next_offset
                     keep_reason = KeepReason.NONE
                     if self._last_batches.holds(header):
                         keep_reason = KeepReason.PRODUCER
@@ -456,9 +449,8 @@ class _Cleaning:
                     elif left.data is not None:
                         yield from cleaned.add(left.data)
                     if left.aborted is not None:
-                        cleaned.note_aborted(left.aborted)
+                        cleaned.aborted.append(left.aborted)
                     yield None
-                self._check_whole(segment, end)
             purged_to = cleaner.take_purged()
             content.note_purge(purged_to)
             yield from cleaned.finish()  # also syncs the name that `note_purge` has changed

@@ -19,6 +19,7 @@ from logstore.disk.files import (
     ABORTED_CHECKSUM,
     ABORTED_INDEX,
     CLEANED,
+    ENTRIES,
     LOG,
     OFFSET_INDEX,
     PRODUCER_SNAPSHOT,
@@ -30,7 +31,7 @@ from logstore.disk.files import (
 from logstore.disk.storage import Storage
 from logstore.segments.scan import in_order, scan_headers
 
-_INDEXES: Final = (OFFSET_INDEX, TIME_INDEX, ABORTED_INDEX)
+_INDEXES: Final = (ENTRIES, OFFSET_INDEX, TIME_INDEX, ABORTED_INDEX)
 _ALL: Final = (*_INDEXES, LOG)
 
 
@@ -38,7 +39,8 @@ def decide(storage: Storage, directory: str, base_offset: int) -> None:
     """Commit the swap of a complete and synced segment. Raises StorageError."""
     for suffix in _ALL:
         path = path_of(directory, base_offset, suffix)
-        storage.rename(path + CLEANED, path + SWAP)
+        if suffix != ENTRIES or storage.exists(path + CLEANED):
+            storage.rename(path + CLEANED, path + SWAP)
 
 
 def complete(storage: Storage, directory: str, base_offset: int) -> None:

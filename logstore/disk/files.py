@@ -19,16 +19,15 @@ TIME_INDEX = ".timeindex"
 ABORTED_INDEX = ".txnindex"
 ABORTED_CHECKSUM = ".txncrc"
 """The checksum of the transaction index, for which Kafka's format has no place."""
+ENTRIES = ".entries"
+"""A second copy of each batch's header; see `logstore.segments.entries`."""
 SEGMENT_INDEXES = (OFFSET_INDEX, TIME_INDEX, ABORTED_CHECKSUM, ABORTED_INDEX)
 """The suffixes of the files that go when their segment goes."""
 PRODUCER_SNAPSHOT = ".snapshot"
 HEAD_SNAPSHOT = ".head"
 """A second copy of the producer snapshot at the end of a remote head. No replay could rebuild that state."""
 INCOMPLETE_SNAPSHOTS = ".incomplete"
-"""A mark: the producer snapshots from its offset on lack the effect of a corrupt batch.
-
-The file is empty, or holds a `ReplayGap` as two int64.
-"""
+"""A mark of releases up to 0.20.0: the snapshots from its offset on lack the effect of a corrupt batch."""
 PURGED = ".purged"
 """An empty mark: tombstones and transaction markers below its offset may be missing."""
 DELETED = ".deleted"

@@ -110,17 +110,19 @@ class FinishedTransaction(NamedTuple):
     last_offset: int
 
 
-class ReplayGap(NamedTuple):
-    """The offsets [start, end) whose transactions have an unknown outcome, since a replay skipped batches."""
-
-    start: int
-    end: int
-
-
 class ProducerStates:
     """All producers of one partition by id, and the transactions that hold back the last stable offset."""
 
-    __slots__ = ("_changed", "_dates", "_finished", "_open", "_spared", "_states", "gap", "verifications")
+    __slots__ = (
+        "_changed",
+        "_dates",
+        "_finished",
+        "_open",
+        "_spared",
+        "_states",
+        "incomplete",
+        "verifications",
+    )
 
     def __init__(self, states: Iterable[ProducerState] = ()) -> None:
         self._states = {state.producer_id: state for state in states}
@@ -139,12 +141,8 @@ class ProducerStates:
         self._dates: Timers[int] = Timers()
         """The `active_ms` of each producer without an open transaction, as of the last `expire`."""
         self.verifications = Verifications()
-        self.gap: ReplayGap | None = None
-
-    @property
-    def incomplete(self) -> bool:
-        """Whether a corrupt batch prevented a full replay."""
-        return self.gap is not None
+        self.incomplete = False
+        """Whether a hole has hidden a batch from this state. Such a state indexes no aborted transaction."""
 
     def __len__(self) -> int:
         return len(self._states)
@@ -268,8 +266,7 @@ class ProducerStates:
         if producer_id == RESET_PRODUCER_ID:
             # The leader has aborted each open transaction that has records. This replica may also know
             # transactions whose records the leader had deleted. They get no marker, and end here.
-            self._states, self._open, self._spared = {}, {}, {}
-            self._changed, self._dates = set(), Timers()
+            self.forget_all()
         self._changed.add(producer_id)
         state = self._states.get(producer_id)
         if state is None:
@@ -284,7 +281,7 @@ class ProducerStates:
             return None
         del self._open[start]
         self._finished.append(FinishedTransaction(producer_id, start, offset))
-        if control.kind is ControlType.COMMIT:
+        if control.kind is ControlType.COMMIT or self.incomplete:
             return None
         stable = next(iter(self._open), offset + 1)
         return AbortedTransaction(producer_id, start, offset, stable)
@@ -352,21 +349,10 @@ class ProducerStates:
                         )
                     )
 
-    def note_gap(self, start: int, end: int) -> None:
-        """Note that a replay skips batches in [start, end). They may have ended any open transaction."""
-        start = min(start, next(iter(self._open), start))
-        known = self.gap or ReplayGap(start, end)
-        self.gap = ReplayGap(min(known.start, start), max(known.end, end))
-
-    def forget_deleted_gap(self, first_offset: int) -> bool:
-        """Forget a replay gap that retention has deleted; return whether that has closed a transaction.
-
-        A transaction without batches after the gap is closed, since its marker may never come.
-        """
-        if self.gap is None or self.gap.end > first_offset:
-            return False
-        end, self.gap = self.gap.end, None
-        return self.close_transactions_before(end)
+    def forget_all(self) -> None:
+        """Forget all producers, and their open transactions."""
+        self._states, self._open, self._spared = {}, {}, {}
+        self._changed, self._dates = set(), Timers()
 
     def close_transactions_before(self, end: int) -> bool:
         """Close the open transactions that have no batch from `end` on; return whether there were any."""
@@ -405,7 +391,7 @@ class ProducerStates:
 
         A snapshot does not keep the offsets of markers, so any producer with a transaction counts.
         """
-        return bool(self._finished or self.gap) or any(
+        return bool(self._finished or self.incomplete) or any(
             state.last_offset >= offset
             or state.transaction_start is not None
             or state.coordinator_epoch != NO_EPOCH

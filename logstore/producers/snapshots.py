@@ -4,9 +4,9 @@
     int16, last sequence int32, last offset int64, offset delta int32, timestamp int64, coordinator epoch
     int32, first offset of the open transaction int64 (-1 without one)
 
-If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or from the log. Two further files
-belong here. `<offset>.head` is a *second copy* of the snapshot at the local start of a tiered log.
-`<offset>.incomplete` is a *mark*: the snapshots from that offset on have a replay gap.
+If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or from the log. An incomplete
+state is never saved, so a start meets the hole that has made it incomplete. `<offset>.head` is a *second
+copy* of the snapshot at the local start of a tiered log.
 
 Source: Kafka's `ProducerStateManager` (`ProducerSnapshot.json`).
 """
@@ -14,7 +14,7 @@ Source: Kafka's `ProducerStateManager` (`ProducerSnapshot.json`).
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import pairwise
 from struct import Struct
@@ -26,16 +26,15 @@ from logstore.disk.files import (
     HEAD_SNAPSHOT,
     INCOMPLETE_SNAPSHOTS,
     PRODUCER_SNAPSHOT,
-    SyncSoon,
     offset_in_name,
     path_of,
     read_whole,
     sync_file,
-    sync_files,
     write_whole,
 )
 from logstore.disk.storage import Storage, StorageError, StorageFullError
-from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
+from logstore.invariants import violated
+from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 from logstore.steps import LogSteps, in_thread
 
 BATCHES_PER_SNAPSHOT: Final = 2000
@@ -47,7 +46,6 @@ _VERSION = 1
 _PREFIX = Struct(">hI")
 _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")
-_GAP = Struct(">qq")
 _NONE = -1
 _ID_BYTES = 8
 ENTRY_BYTES: Final = _ENTRY.size
@@ -112,14 +110,19 @@ def _state(fields: tuple[int, ...]) -> ProducerState:
     return state
 
 
+def _encode_complete(states: ProducerStates) -> bytes:
+    if states.incomplete:
+        violated("no snapshot has an incomplete state")
+    return encode_snapshot(states)
+
+
 class SnapshotFiles:
     """The snapshots in the directory of one log."""
 
-    __slots__ = ("_directory", "_storage", "_sync_soon", "rewrites")
+    __slots__ = ("_directory", "_storage", "rewrites")
 
-    def __init__(self, storage: Storage, directory: str, sync_soon: SyncSoon = sync_files) -> None:
+    def __init__(self, storage: Storage, directory: str) -> None:
         self._storage = storage
-        self._sync_soon = sync_soon
         self._directory = directory
         self.rewrites = 0
         """Counts the calls of `rewrite`."""
@@ -133,12 +136,12 @@ class SnapshotFiles:
     def save(self, offset: int, states: ProducerStates) -> str:
         """Write the snapshot at `offset` and return its path; raises StorageError."""
         path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
-        write_whole(self._storage, path, self._encode_marked(offset, states))
+        write_whole(self._storage, path, _encode_complete(states))
         return path
 
     def saving(self, offset: int, states: ProducerStates) -> Callable[[], str]:
         """As `save`, as work for a thread. `load` never meets the unfinished file."""
-        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), self._encode_marked(offset, states)
+        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), _encode_complete(states)
         return partial(self._replace, path, data)
 
     def saving_extra(self, offset: int, states: ProducerStates, bases: list[int]) -> Callable[[], None]:
@@ -151,11 +154,6 @@ class SnapshotFiles:
                 self.prune(bases)
 
         return work
-
-    def _encode_marked(self, offset: int, states: ProducerStates) -> bytes:
-        if states.gap is not None and states.gap != self._gap_at(offset):
-            self._mark(offset, states.gap)
-        return encode_snapshot(states)
 
     def _replace(self, path: str, data: bytes) -> str:
         try:
@@ -175,7 +173,7 @@ class SnapshotFiles:
 
     def save_head(self, offset: int, states: ProducerStates) -> str:
         """Write the second copy of the state at `offset`, and return its path. Raises StorageError."""
-        path, data = path_of(self._directory, offset, HEAD_SNAPSHOT), encode_snapshot(states)
+        path, data = path_of(self._directory, offset, HEAD_SNAPSHOT), _encode_complete(states)
         if read_whole(self._storage, path) != data:  # the file may be the only synced copy
             write_whole(self._storage, path, data)
         return path
@@ -213,53 +211,19 @@ class SnapshotFiles:
             except CorruptSnapshotError:
                 self._storage.remove(path)
             else:
-                states.gap = self._gap_at(offset)
                 return offset, states
         return None, ProducerStates()
 
-    def _mark(self, offset: int, gap: ReplayGap) -> None:
-        """Write the mark of a replay gap. A power loss before the sync may leave the mark empty.
-
-        An empty mark stands for a gap over all earlier offsets, which is safe. The range of an older mark
-        could be too small, so the file is replaced, and not overwritten.
-        """
-        path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
-        self._sync_soon(self._storage, [self._replace(path, _GAP.pack(*gap))])
-
-    def _gap_at(self, offset: int) -> ReplayGap | None:
-        """The gap of the snapshot at `offset`. A mark without a range stands for all earlier offsets."""
-        mark = max((found for found in self.offsets(INCOMPLETE_SNAPSHOTS) if found <= offset), default=None)
-        if mark is None:
-            return None
-        data = read_whole(self._storage, path_of(self._directory, mark, INCOMPLETE_SNAPSHOTS)) or b""
-        has_range = len(data) == _GAP.size and any(data)  # a power loss may leave zeros
-        return ReplayGap(*_GAP.unpack(data)) if has_range else ReplayGap(0, mark)
-
-    def remove_stale_marks(self, first_offset: int) -> None:
-        """Remove the marks of deleted gaps, unless a snapshot has a transaction that a gap left open."""
-        if marks := [found for found in self.offsets(INCOMPLETE_SNAPSHOTS) if found <= first_offset]:
-            offset, states = self.load(at_most=first_offset)
-            if offset == first_offset and not states.forget_deleted_gap(offset) and not states.incomplete:
-                self._remove(marks, INCOMPLETE_SNAPSHOTS)
+    def remove_incomplete(self, marks: list[int]) -> None:
+        """Remove the snapshots that an earlier release has marked as incomplete, and then the marks."""
+        self.remove_after(min(marks) - 1)
+        self._remove(marks, INCOMPLETE_SNAPSHOTS)
 
     def remove_after(self, offset: int) -> None:
         """Remove the snapshots after `offset`."""
-        marks = [(found, INCOMPLETE_SNAPSHOTS) for found in self.offsets(INCOMPLETE_SNAPSHOTS)]
-        for found, suffix in self._copies() + marks:
+        for found, suffix in self._copies():
             if found > offset:
                 self._remove((found,), suffix)
-
-    def keep_rebuilt(self, start: int, complete: Mapping[int, bool], gap: ReplayGap | None) -> None:
-        """Remove the snapshots after `start`, except the rebuilt snapshots.
-
-        `complete` tells for each rebuilt offset whether its state is complete. The other states get `gap`.
-        """
-        marked = min((offset for offset in complete if not complete[offset]), default=None)
-        if marked is not None and gap is not None:
-            self._mark(marked, gap)
-        self._remove(found for found in self.offsets() if found > start and found not in complete)
-        marks = self.offsets(INCOMPLETE_SNAPSHOTS)
-        self._remove((found for found in marks if found > start and found != marked), INCOMPLETE_SNAPSHOTS)
 
     def prune(self, segment_bases: Iterable[int]) -> None:
         """Remove the snapshots that belong to no segment, except the latest of them.

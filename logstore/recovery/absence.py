@@ -2,24 +2,27 @@
 
 | absent | becomes |
 | --- | --- |
-| the first segments | an empty segment with a hole, so the log keeps its start |
-| a later closed segment, or the end of one | a hole at the end of the last segment before it |
-| the last segments | a loss that the broker reports |
-| a transaction index, also if a lost segment was put back without it | a recovery of its segment |
+| a segment that the manifest or its entries name | an empty segment, whose offsets are damage |
+| the end of a closed segment | damage |
+| the last segments, and their entries | a loss that the broker reports |
+| a transaction index, or a segment of which nothing is known | a lost index, which a replay rebuilds |
 | the file `<offset>.purged` | a new file with the manifest's offset |
 
-A hole is damage, which `logstore.recovery.repair` fills from another replica. The batches decide whether
-there is a hole. An outdated manifest therefore costs only a read of a segment's last headers.
+The batches decide whether anything is missing. An outdated manifest therefore costs only a read of a
+segment's last headers.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import pairwise
 
 from kafkawire.errors import KafkaError
+from logstore.disk.storage import StorageFullError
 from logstore.manifest import NEW_LOG, Listing
-from logstore.segments.index import CorruptIndexError
+from logstore.segments.damage import Damage
+from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
 
 
@@ -57,27 +60,53 @@ class Expected:
         listed_active = self._listing.active
         return listed_active > last.base_offset and listed_active >= last.next_offset
 
-    def missing_from(self, segment: Segment) -> int | None:
-        """The offset from which a loaded, closed segment lacks its batches, or None.
+    def with_lost_segments(self, present: list[Segment], create: Callable[[int], Segment]) -> list[Segment]:
+        """The `present` segments, and an empty one for each lost one between them. Raises StorageError.
 
-        Raises CorruptIndexError if its transaction index is missing, StorageError.
+        A swap gives a segment the offsets of its successors before the manifest says so. That segment's
+        batches then reach further than listed.
+        """
+        segments = []
+        for segment, following in pairwise(present):
+            segments.append(segment)
+            listed = self._closed.get(segment.base_offset)
+            if listed is None or not self.start < following.base_offset > listed.next_offset:
+                continue
+            if _ends_by(segment, listed.next_offset):
+                lost = (base for base in self._closed if listed.next_offset <= base < following.base_offset)
+                segments += map(create, lost)
+        return [*segments, present[-1]]
+
+    def check(self, segment: Segment, *, is_examined: bool) -> None:
+        """Note what a loaded, closed segment lacks: its last batches, or its transaction index.
+
+        Only a segment that `is_examined` is read. Raises StorageError.
         """
         listed = self._closed.get(segment.base_offset)
-        if listed is not None and (listed.next_offset, listed.size) == (segment.next_offset, segment.size):
-            if listed.has_aborted and not segment.aborted:
-                raise CorruptIndexError("the transaction index is missing")
-            return None
+        is_listed = listed is not None and listed.next_offset == segment.next_offset
+        is_unchanged = listed is not None and is_listed and listed.size == segment.size
         end = segment.next_offset
-        with contextlib.suppress(KafkaError):  # the verification locates a corrupt header
-            headers = segment.last_headers(1, 0)
-            end = max(segment.base_offset, headers[-1].next_offset) if headers else segment.base_offset
-        segment.release()
-        if listed is not None and listed.is_short:
-            # An earlier start has found a hole here. An operator may have put the lost files back since.
-            has_new_successor = segment.next_offset < listed.next_offset
-            is_whole_again = end == listed.next_offset
-            if has_new_successor or is_whole_again:
-                raise CorruptIndexError("missing batches have returned, perhaps without their indexes")
-        is_short = end < segment.next_offset
-        is_below_log_start = segment.next_offset <= self.start
-        return end if is_short and not is_below_log_start else None
+        if is_examined and not is_unchanged:
+            with contextlib.suppress(KafkaError):  # the verification locates a corrupt header
+                headers = segment.last_headers(1, 0)
+                end = max(segment.base_offset, headers[-1].next_offset) if headers else segment.base_offset
+            segment.release()
+        is_short = end < segment.next_offset > self.start
+        if is_short:
+            segment.damage = [Damage(end, segment.next_offset, segment.size, segment.size)]
+        # A swap may have dropped the listed aborts. An unlisted hole may stand for whole segments.
+        is_as_listed = is_unchanged or (listed is not None and is_listed and (is_short or listed.is_short))
+        lacks_index = listed is not None and is_as_listed and listed.has_aborted and not segment.aborted
+        if (lacks_index or (is_short and not is_listed)) and not segment.aborted.is_lost:
+            segment.aborted.is_lost = True
+            with contextlib.suppress(StorageFullError):
+                segment.save_aborted()
+
+
+def _ends_by(segment: Segment, offset: int) -> bool:
+    """Whether no readable header of an unloaded segment goes past `offset`. Raises StorageError."""
+    with contextlib.suppress(KafkaError):
+        return all(
+            header.next_offset <= offset for _, header in scan_headers(segment.file, 0, segment.file.size())
+        )
+    return False

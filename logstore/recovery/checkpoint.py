@@ -98,7 +98,7 @@ class CheckpointWriter:
             self._interval, len(segment.indexes.offsets), len(segment.aborted), len(producers)
         )
         is_current = (segment.base_offset, segment.size) == (self._base_offset, self._end)
-        if not is_current or self._batches < self._interval or producers.gap is not None:
+        if not is_current or self._batches < self._interval or producers.incomplete:
             return None
         checkpoint = RecoveryCheckpoint(
             segment.base_offset,

@@ -1,13 +1,12 @@
-"""Verifies a log's batches, and tracks which segments are corrupt.
+"""Verifies an open log's batches, and tracks its damaged ranges.
 
 The disk may change a batch at any time, so every read verifies what it returns. Only *fresh* batches are
 trusted: those that were just verified and appended to the active segment. A follower that refuses a fresh
 batch asks for the batch again, and that read verifies. A background scan, `scrub`, verifies the rest: the
 batches of an earlier process, and each file whose reader has called `SegmentFile.report_damage`.
 
-The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
-the segment and the epoch checkpoint. A closed segment must end where the next one begins: otherwise its end,
-or a whole segment, is missing.
+A read that begins at a batch, and whose batches agree with their entries, needs no more than their checksums.
+In any other case a walk through the segment decides (see `logstore.segments.walk`).
 """
 
 from __future__ import annotations
@@ -15,27 +14,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable
 
-import msgspec
-
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
-from kafkawire.steps import take_while
-from logstore.compaction.cleaned_segment import BatchReader
+from kafkawire.records import BATCH_OVERHEAD, read_header
 from logstore.content import LogContent
-from logstore.disk.storage import File, StorageFullError
-from logstore.recovery.epoch_evidence import (
-    contradicts,
-    correct_epoch,
-    neighbours,
-    observe_in_steps,
-    predecessor_in,
-)
-from logstore.recovery.removed_files import restore_file
-from logstore.recovery.salvage import find_anchored_batch
-from logstore.segments.aborted import AbortedTransaction
-from logstore.segments.scan import MAX_VERIFIED_BATCHES, extend_run, scan_headers, scan_valid
+from logstore.segments.damage import Damage, add_damage
+from logstore.segments.scan import IDENTITY_BYTES, MAX_VERIFIED_BATCHES, extend_run
 from logstore.segments.segment import Segment, SegmentView
-from logstore.segments.slices import LogSlice
+from logstore.segments.slices import EMPTY_SLICE, LogSlice
+from logstore.segments.walk import Source, damage_of, walk, walk_here
 from logstore.steps import LogSteps
 
 MAX_VERIFIED_BYTES = 4 << 20
@@ -43,63 +29,26 @@ MAX_VERIFIED_BYTES = 4 << 20
 _WINDOW_OF_SMALL_BATCHES = 1 << 20
 """The same limit for batches so small that MAX_VERIFIED_BATCHES ends the read earlier."""
 
-
-class UnverifiedRange(msgspec.Struct):
-    """The unverified bytes `start` to `end` of a segment, starting at a batch, and below `end_offset`.
-
-    The last verified batch has the offsets from `previous` to before `next_offset`. `truncations` is the
-    log's count of truncations when the verification began. `is_retry` marks a segment that counts as damaged
-    already. It is verified again, because the damage may only have been a failed read.
-    """
-
-    segment: Segment
-    end: int
-    end_offset: int
-    previous: int
-    next_offset: int
-    truncations: int
-    start: int = 0
-    is_retry: bool = False
-    is_time_index_wrong: bool = False
-
-    def restart_if_truncated(self, truncations: int) -> None:
-        """Restart after a truncation, since `start` may now lie inside another batch."""
-        if self.truncations != truncations:
-            self.truncations = truncations
-            self.restart()
-
-    def restart(self) -> None:
-        """Count all batches before `end` as unverified again."""
-        self.start = 0
-        self.previous = self.next_offset = self.segment.base_offset
+_Run = tuple[list[bytes], list[tuple[int, int]]]
+"""The first IDENTITY_BYTES of some batches, and the end position and the end offset of each."""
 
 
 class Integrity:
-    """The verification state of a log.
-
-    `unverified` has the unverified range by file. `damaged` has each corrupt segment's first unreadable
-    offset, by base offset.
-    """
+    """The verification state of a log. `unchecked` has the segments to verify, and how to read each."""
 
     def __init__(self, content: LogContent, inherited: Iterable[Segment]) -> None:
         """`inherited` are the segments that were not verified when the log was opened."""
         self._content = content
-        self.unverified: dict[File, UnverifiedRange] = {}
-        self.damaged: dict[int, int] = {}
-        self._epochs_refuted = False
-        """Whether batches have shown that the epoch checkpoint is wrong."""
-        self._mark_unverified(inherited)
+        self.unchecked: dict[Segment, Source] = {}
+        self._mark_unchecked(inherited, Source.MEDIUM)
         self.is_in_doubt = False
         """Whether a verification has a cause, and is no routine. The scrubber resets this."""
-        self.fresh_from = max((span.end_offset for span in self.unverified.values()), default=0)
+        self.fresh_from = max((segment.next_offset for segment in self.unchecked), default=0)
         """The offset from which the batches of the active segment are fresh."""
         self._end_when_aged = content.end_offset
         self._suspects = content.segments.files.suspects
-        self._removed: list[Segment] = []
-        """The segments whose open files have lost their names."""
-        for segment in content.segments.all:
-            if segment.hole is not None:
-                self._mark_damaged(segment, segment.hole.offset)
+        self._with_damage: list[Segment] = []
+        self.refresh()
 
     def expect_repairs(self) -> None:
         """Treat missing segment files and failed reads as damage from now on."""
@@ -119,6 +68,8 @@ class Integrity:
     def _doubt(self) -> None:
         self.is_in_doubt = True
         self.call_scrubber()
+
+    # Freshness.
 
     @property
     def has_fresh_batches(self) -> bool:
@@ -144,71 +95,68 @@ class Integrity:
     def _distrust(self, segment: Segment) -> None:
         self.fresh_from = max(self.fresh_from, segment.next_offset)
 
-    def _take_suspects(self) -> None:
-        """Have the reported files verified before all others."""
-        if not self._suspects:
-            return
-        self._doubt()
-        for segment in self._content.segments.all:
-            if segment.file in self._suspects:
-                self._distrust(segment)
-                if segment.base_offset not in self.damaged:
-                    self.unverified.pop(segment.file, None)
-                    waiting = self.unverified
-                    self.unverified = {}  # so that this segment comes first
-                    self._mark_unverified((segment,))
-                    self.unverified |= waiting
-        self._suspects.clear()
-
-    def _mark_unverified(self, segments: Iterable[Segment]) -> None:
-        for segment in segments:
-            if segment.size or segment.next_offset > segment.base_offset:
-                base = segment.base_offset
-                self.unverified[segment.file] = UnverifiedRange(
-                    segment, segment.size, segment.next_offset, base, base, self._content.truncations
-                )
-
-    def mark_all_unverified(self) -> None:
-        """Mark the whole log as unverified."""
-        self._mark_unverified(self._content.segments.all)
-        self._doubt()
-        self.end_freshness()
-
-    def retry_failed_reads(self) -> None:
-        """Have the damaged segments verified again, if failed reads have counted as damage.
-
-        A read may fail only for a while, as on a network disk. A segment that passes the new verification is
-        intact, and needs no repair.
-        """
-        segments = self._content.segments
-        if not segments.files.has_failed_reads:
-            return
-        self._doubt()
-        for base_offset, offset in self.damaged.items():
-            segment = segments.all[segments.holding(base_offset)]
-            span = self.unverified.get(segment.file)
-            can_resume = span is not None and (span.is_retry or span.next_offset == offset)
-            if not can_resume:
-                self._mark_unverified((segment,))
-            if segment.hole is None and segment.file in self.unverified:
-                self.unverified[segment.file].is_retry = True
-
-    def _is_due(self, span: UnverifiedRange) -> bool:
-        return span.is_retry or span.segment.base_offset not in self.damaged
+    # Damage.
 
     @property
-    def needs_scrub(self) -> bool:
-        """Whether `scrub` has unverified segments or leader epochs to check."""
-        if self._suspects:
-            self._take_suspects()
-        if self._epochs_refuted or self._removed:
-            return True
-        return any(map(self._is_due, self.unverified.values()))
+    def damaged(self) -> dict[int, int]:
+        """The first damaged offset of each segment that needs a repair, by the segment's base offset."""
+        return {segment.base_offset: segment.damage[0].start for segment in self._with_damage}
+
+    @property
+    def ranges(self) -> list[Damage]:
+        """The damage above the local start, ascending."""
+        start = self._content.local_start
+        found = (damage for segment in self._with_damage for damage in segment.damage)
+        return [
+            each._replace(start=max(each.start, start)) for each in found if each.end > max(each.start, start)
+        ]
+
+    def next_damage(self, offset: int) -> Damage | None:
+        """The first damaged range that ends after `offset`."""
+        for segment in self._with_damage:
+            for damage in segment.damage:
+                if damage.end > max(offset, damage.start):
+                    return damage
+        return None
+
+    def refresh(self) -> None:
+        """Follow a change of the segments or of their damage."""
+        content, segments = self._content, self._content.segments.all
+        self._with_damage = [segment for segment in segments if segment.damage]
+        if self.unchecked:
+            present = set(segments)
+            self.unchecked = {each: source for each, source in self.unchecked.items() if each in present}
+        self.fresh_from = min(self.fresh_from, content.end_offset)
+        self._end_when_aged = min(self._end_when_aged, content.end_offset)
+        for segment in self._with_damage:
+            self._distrust(segment)
+        torn_from = content.durability.torn_from
+        if torn_from is not None and self.next_damage(max(torn_from, content.local_start)) is None:
+            content.durability.torn_from = None
+        if self._with_damage or content.is_barred:
+            self.call_scrubber()
+
+    def note_damage(self, segment: Segment, damage: Damage) -> None:
+        """Record a damaged range."""
+        was_damaged = bool(segment.damage)
+        add_damage(segment.damage, damage)
+        if not was_damaged:
+            self.refresh()
+        self._doubt()
+
+    def unreadable(self, offset: int) -> KafkaError:
+        """Record a failed read of `offset`, and return its error. The scrubber locates the damage."""
+        segments = self._content.segments
+        segment = segments.all[segments.holding(offset)]
+        if not any(each.start <= offset < each.end for each in segment.damage):
+            self.note_damage(segment, Damage(offset, offset + 1))
+            segment.file.report_damage()
+        return damaged_at(offset)
 
     @property
     def has_findings(self) -> bool:
-        """Whether a batch or the leader epochs are known to be corrupt."""
-        return bool(self.damaged or self._removed or self._suspects) or self._epochs_refuted
+        """Whether a batch is known or reported to be corrupt."""
+        return bool(self._with_damage or self._suspects)
 
     @property
     def has_reports(self) -> bool:
@@ -218,422 +166,224 @@ class Integrity:
     @property
     def is_suspect(self) -> bool:
         """Whether the log has damage, or may have damage that the next verification finds."""
-        return self.needs_scrub or bool(self.damaged)
+        return self.needs_scrub or bool(self._with_damage) or self._content.is_barred
 
-    def forget(self, segments: Iterable[Segment]) -> None:
-        """Drop the state of deleted segments."""
-        for segment in segments:
-            self.unverified.pop(segment.file, None)
-            self.damaged.pop(segment.base_offset, None)
+    # Reading. These methods raise StorageError, and WouldWait within an attempt.
 
-    def forget_deleted(self) -> None:
-        """Drop the state of the segments that retention has deleted."""
-        first = self._content.segments.first_offset
-        self.forget([span.segment for span in self.unverified.values() if span.segment.base_offset < first])
-        self.damaged = {base: offset for base, offset in self.damaged.items() if base >= first}
+    def read(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> LogSlice:
+        """See `Log.read`, for batches that are not fresh. Raises KafkaError(CORRUPT_MESSAGE)."""
+        damage = self.next_damage(offset)
+        if damage is not None and damage.start <= offset:
+            raise damaged_at(offset)
+        limit = up_to if damage is None else min(up_to, damage.start)
+        if (continued := self._read_on(offset, max_bytes, limit)) is not None:
+            return continued
+        try:
+            found = self._content.segments.read_closed(offset, max_bytes, limit, at_least_one)
+        except KafkaError:
+            found = EMPTY_SLICE
+            at_least_one = at_least_one or max_bytes >= BATCH_OVERHEAD
+        return self.confirm(found, offset, up_to) if found.size or at_least_one else found
 
-    def forget_truncated(self) -> None:
-        """Drop the state of the batches that a truncation or a reset has removed."""
-        content = self._content
-        present = {segment.file for segment in content.segments.all}
-        self.unverified = {file: span for file, span in self.unverified.items() if file in present}
-        bases = {segment.base_offset for segment in content.segments.all}
-        self.damaged = {
-            base: offset
-            for base, offset in self.damaged.items()
-            if base in bases and offset < content.end_offset
-        }
-        self.fresh_from = min(self.fresh_from, content.end_offset)
-        self._end_when_aged = min(self._end_when_aged, content.end_offset)
-
-    def fits(self, header: BatchHeader, segment: Segment, position: int) -> bool:
-        """Whether the unchecksummed fields of a batch fit its `position`.
-
-        Corrects a wrong leader epoch. Raises StorageError.
-        """
-        in_segment = segment.base_offset <= header.base_offset <= header.last_offset < segment.next_offset
-        return in_segment and (
-            self.has_known_epoch(header) or self._resolve_epoch_conflict(header, segment, position)
-        )
-
-    def has_known_epoch(self, header: BatchHeader) -> bool:
-        """Whether a batch has the known leader epoch of its offset."""
-        return not contradicts(self._content.epochs, header)
-
-    def _resolve_epoch_conflict(self, header: BatchHeader, segment: Segment, position: int) -> bool:
-        """Whether only a leader epoch is wrong, in the batch or in the checkpoint; see `epoch_evidence`.
-
-        A corrupt base offset shows as a wrong epoch too, if it moves the batch into another epoch's range. So
-        the batch's epoch is corrected only if a neighbour or the segment's name confirms its offsets.
-        """
-        content = self._content
-        number = content.segments.holding(segment.base_offset)
-        before, successor = neighbours(content.segments.all, number, position, header)
-        adjacent = [neighbour for neighbour in (before, successor) if neighbour is not None]
-        if any(contradicts(content.epochs, neighbour) for neighbour in adjacent):
-            self._epochs_refuted = True
-            self._doubt()
-            return True
-        end = header.base_offset if before is None else before.next_offset
-        start = header.next_offset if successor is None else successor.base_offset
-        in_order = end <= header.base_offset and header.next_offset <= start
-        adjoins_predecessor = before is not None and end == header.base_offset
-        adjoins_successor = successor is not None and start == header.next_offset
-        begins_segment = not position and header.base_offset == segment.base_offset
-        has_right_offsets = in_order and (adjoins_predecessor or adjoins_successor or begins_segment)
-        if has_right_offsets:
-            correct_epoch(segment, position, header, content.epochs.epoch_at(header.base_offset))
-        return has_right_offsets
-
-    # Reading.
-
-    def read_on(self, offset: int, max_bytes: int, up_to: int) -> LogSlice | None:
-        """A verified read that begins where an earlier read has ended.
+    def _read_on(self, offset: int, max_bytes: int, up_to: int) -> LogSlice | None:
+        """A verified read that begins where an earlier read has ended; None in any doubt.
 
         An exact read scans headers to find its last batch, and `confirm` then goes over the same bytes. This
-        read only estimates its size, and lets the verification find the last batch. Returns None in any
-        doubt, and the caller then reads exactly. Raises StorageError.
+        read only estimates its size, and lets the verification find the last batch.
         """
         segments = self._content.segments
         segment = segments.all[segments.holding(offset)]
         if (found := segment.estimate(offset, max_bytes)) is None:
             return None
         segments.keep_warm(segment)
-        size, end, base_offset = self._loaded_prefix(found, segment) or self._valid_prefix(found, segment)
-        if not size or base_offset != offset or end > up_to:
+        valid, base_offset = self._valid_prefix(found, segment)
+        if base_offset != offset or valid.next_offset > up_to:
             return None
-        segment.note_resume(end, found.position + size)
-        return LogSlice(found.file, found.position, size, end, True)
+        segment.note_resume(valid.next_offset, valid.position + valid.size)
+        return valid
 
-    def confirm(self, found: LogSlice, offset: int) -> LogSlice:
+    def confirm(self, found: LogSlice, offset: int, up_to: int) -> LogSlice:
         """Verify the result of a read at `offset`, and end it before the first corrupt batch.
 
-        Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
+        Raises KafkaError(CORRUPT_MESSAGE) if the batch of that offset is damaged.
         """
+        valid, segments = EMPTY_SLICE, self._content.segments
         if found.size:
-            segments = self._content.segments
             number = segments.holding(offset)
             while segments.all[number].file is not found.file:  # compaction may have emptied segments
                 number += 1
-            segment = segments.all[number]
-            size, next_offset, base_offset = self._loaded_prefix(found, segment) or self._valid_prefix(
-                found, segment
-            )
-            if not size or (base_offset < offset and not _contains(segment, found.position, offset)):
-                self._mark_damaged(segment, max(offset, segment.base_offset))
-                raise _damaged(offset)
-            found = LogSlice(found.file, found.position, size, next_offset, is_old=True)
-            if base_offset <= offset:
-                return found
-        self._confirm_gap(offset, found)
-        return found
+            valid, base_offset = self._valid_prefix(found, segments.all[number])
+            if base_offset == offset:
+                return valid
+        first = self._first_batch(offset, up_to)
+        return valid if valid.size and (valid.file, valid.position) == (first.file, first.position) else first
 
-    def _loaded_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int] | None:
-        """As `_valid_prefix`, if a load has verified the batches and left no doubt. Raises WouldWait."""
+    def _first_batch(self, offset: int, up_to: int) -> LogSlice:
+        """The first batch that ends after `offset`, unless it exceeds `up_to`. Raises KafkaError."""
+        content = self._content
+        for segment in content.segments.all[content.segments.holding(offset) :]:
+            if segment.base_offset >= up_to:
+                break
+            for found in walk_here(segment, content.facts, start=offset, locates=False):
+                if found.end <= offset:
+                    continue
+                if found.start >= up_to:
+                    return EMPTY_SLICE
+                if damage_of(found) is not None:
+                    raise self.unreadable(max(offset, found.start))
+                size = found.end_position - found.position
+                is_wanted = found.end <= up_to
+                return (
+                    LogSlice(segment.file, found.position, size, found.end, True)
+                    if is_wanted
+                    else EMPTY_SLICE
+                )
+        return EMPTY_SLICE
+
+    def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[LogSlice, int]:
+        """The batches of `found` before the first doubtful batch, and their base offset or -1."""
+        identities, ends = self._loaded_run(found, segment) or self._read_run(found, segment)
+        if not identities:
+            return EMPTY_SLICE, -1
+        positions = [found.position, *(found.position + end for end, _ in ends)]
+        count = segment.entries.count_agreeing(segment.file, positions, identities)
+        if not count:
+            return EMPTY_SLICE, -1
+        size, next_offset = ends[count - 1]
+        return LogSlice(found.file, found.position, size, next_offset, True), _base_offset(identities[0])
+
+    def _limit_of(self, offset: int, epoch: int, segment: Segment) -> int:
+        """The offset up to which batches of `epoch` may follow `offset`; 0 if the epoch is wrong."""
+        epochs = self._content.epochs
+        if offset < segment.base_offset or epochs.contradict(offset, epoch):
+            return 0
+        later = epochs.starts_within(offset + 1, segment.next_offset, 1)
+        return later[0].start_offset if later else segment.next_offset
+
+    def _loaded_run(self, found: LogSlice, segment: Segment) -> _Run | None:
+        """As `_read_run`, if a load has verified the batches and left no doubt."""
         if segment.file.is_warm(found.position):
             return None
         size = min(found.size + BATCH_OVERHEAD, segment.size - found.position)
         segment.file.expect(found.position, size)
-        run, epochs = segment.file.take_run(found.position, size), self._content.epochs
-        if run is None:
+        if (run := segment.file.take_run(found.position, size)) is None:
             return None
-        first_offset = run.base_offsets[0]
-        if first_offset < segment.base_offset or run.epoch != epochs.epoch_at(first_offset):
-            return None
-        limit = min(segment.next_offset, epochs.end_offset_for(run.epoch, segment.next_offset).end_offset)
-        for end, next_offset in reversed(run.ends):
-            if end <= found.size and next_offset <= limit:
-                return end, next_offset, first_offset
-        return None
+        limit = self._limit_of(_base_offset(run.identities[0]), run.epoch, segment)
+        ends = [(end, offset) for end, offset in run.ends if end <= found.size and offset <= limit]
+        return (run.identities[: len(ends)], ends) if ends else None
 
-    def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
-        """Verify the batches of `found`, up to the first corrupt batch.
+    def _read_run(self, found: LogSlice, segment: Segment) -> _Run:
+        """The leading batches of `found` that match their checksums and the log's epochs.
 
-        Returns the size of the valid batches, their end offset, and the first batch's base offset. One more
-        header is read behind the slice, because only a successor shows that a base offset is too high.
+        One more header is read behind them. A base offset without an entry may be too high, and only the next
+        batch shows that.
         """
         size = found.size if found.size <= _WINDOW_OF_SMALL_BATCHES else _window(found)
-        data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
+        data = found.file.read_at(found.position, min(size + BATCH_OVERHEAD, segment.size - found.position))
         view = memoryview(data)[:size]
-        epochs = self._content.epochs
-        base_offset = -1
-        ends = [(0, -1)]  # the end position and the end offset of each valid batch, after this first entry
-        while len(data) - (position := ends[-1][0]) >= BATCH_OVERHEAD:
-            try:
+        ends = [(0, segment.base_offset)]
+        with contextlib.suppress(KafkaError):  # no header follows
+            while True:
+                count, (position, offset) = len(ends), ends[-1]
                 header = read_header(data, position)
-            except KafkaError:
-                break
-            if not position:
-                base_offset = header.base_offset
-            elif header.base_offset < ends[-1][1]:
-                ends.pop()  # this batch or its predecessor has a wrong offset
-                break
-            is_at_limit = position == size or len(ends) > MAX_VERIFIED_BATCHES
-            if is_at_limit or not check_crc(view, position, header):
-                break
-            if not self.fits(header, segment, found.position + position):
-                break
-            ends.append((position + header.size, header.next_offset))
-            if ends[-1][0] < size:
-                epoch = epochs.epoch_at(header.base_offset)
-                limit = min(segment.next_offset, epochs.end_offset_for(epoch, segment.next_offset).end_offset)
-                extend_run(ends, view, epoch, limit, MAX_VERIFIED_BATCHES + 1)
-        return (*ends[-1], base_offset)
-
-    def _confirm_gap(self, offset: int, found: LogSlice) -> None:
-        """Check that a gap at `offset` comes from compaction, and not from a corrupt header.
-
-        Verifies the batches from the last index entry before `offset` to the batch found.
-        """
-        segments = self._content.segments
-        for segment in segments.all[segments.holding(offset) :]:
-            try:
-                if self._holds_next_batch(segment, offset, found):
-                    return
-            except KafkaError as error:
-                self._mark_damaged(segment, max(offset, segment.base_offset))
-                raise _damaged(offset) from error
-
-    def _holds_next_batch(self, segment: Segment, offset: int, found: LogSlice) -> bool:
-        """Whether the batch after `offset` is in this segment; raises KafkaError if it is corrupt."""
-        has_found_batch = segment.file is found.file
-        if has_found_batch:
-            end = found.position
-        elif found.size:  # the read has passed this whole segment
-            end = segment.size
-        else:
-            end = segment.locate(offset)
-        if end:
-            self._confirm_before(segment, offset, end)
-        if not has_found_batch and end == segment.size and self._needs_whole_end(segment):
-            raise _damaged(offset)
-        if not found.size and end < segment.size:
-            self._confirm_unread(segment, offset, end)
-            return True
-        return has_found_batch
-
-    def _needs_whole_end(self, segment: Segment) -> bool:
-        """Whether a segment's batches must reach the next segment. Compaction keeps the last batch."""
-        content = self._content
-        return segment is not content.segments.active and segment.next_offset > content.local_start
-
-    def _confirm_before(self, segment: Segment, offset: int, end: int) -> None:
-        """Check that no batch before position `end` contains `offset`."""
-        reached, after = segment.position_before(offset), segment.base_offset
-        for position, header in scan_valid(segment.file, reached, end):
-            is_in_order = after <= header.base_offset <= header.last_offset < offset
-            if not self.fits(header, segment, position) or not is_in_order:
-                break
-            reached, after = position + header.size, header.next_offset
-        if reached < end:
-            raise _damaged(offset)
-
-    def _confirm_unread(self, segment: Segment, offset: int, position: int) -> None:
-        """Verify the batch at `position`, whose header says that it exceeds the read at `offset`."""
-        found = next(scan_valid(segment.file, position, segment.size), None)
-        if found is None or not self.fits(found[1], segment, found[0]):
-            raise _damaged(offset)
-
-    def _mark_damaged(self, segment: Segment, offset: int) -> None:
-        known = self.damaged.get(segment.base_offset, offset)
-        # Damage below the log start needs no repair, and must not hide later damage in its segment.
-        is_known_deleted = known < self._content.local_start <= offset
-        self.damaged[segment.base_offset] = offset if is_known_deleted else min(known, offset)
-        self._doubt()
-        self._distrust(segment)
-
-    def unreadable(self, offset: int) -> KafkaError:
-        """Record a failed lookup of `offset`, and return the error to raise."""
-        segments = self._content.segments
-        self._mark_damaged(segments.all[segments.holding(offset)], offset)
-        return _damaged(offset)
-
-    def refuse_transactions(self, start: int, end: int) -> None:
-        """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError.
-
-        The caller knows that damage may hide their abort marker, so they must not pass for committed.
-        """
-        while start < end:
-            found = self._content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)
-            if not found.size:
-                break
-            for _, header in scan_headers(found.file, found.position, found.position + found.size):
-                if header.is_transactional and not header.is_control:
-                    raise _unknown_outcome(header.base_offset)
-            start = max(start + 1, found.next_offset)
+                if header.base_offset < offset:
+                    del ends[max(1, count - 1) :]
+                    break
+                limit = self._limit_of(header.base_offset, header.partition_leader_epoch, segment)
+                extend_run(ends, view, header.partition_leader_epoch, limit, MAX_VERIFIED_BATCHES + 1)
+                if len(ends) == count:
+                    break
+        return [data[at : at + IDENTITY_BYTES] for at, _ in ends[:-1]], ends[1:]
 
     # Background verification.
+
+    def _mark_unchecked(self, segments: Iterable[Segment], source: Source) -> None:
+        for segment in segments:
+            if segment.next_offset > segment.base_offset:
+                self.unchecked.setdefault(segment, source)
+
+    def mark_all_unchecked(self) -> None:
+        """Have the whole log verified."""
+        self._mark_unchecked(self._content.segments.all, Source.MEDIUM)
+        self._doubt()
+        self.end_freshness()
+
+    @property
+    def needs_scrub(self) -> bool:
+        """Whether `scrub` has work. The reported files come first, and are read as their readers saw them."""
+        if self._suspects:
+            self._doubt()
+            reported = [each for each in self._content.segments.all if each.file in self._suspects]
+            self._suspects.clear()
+            waiting, self.unchecked = self.unchecked, {}
+            self._mark_unchecked(reported, Source.CACHE)
+            self.unchecked = self.unchecked | waiting | self.unchecked
+            for segment in reported:
+                self._distrust(segment)
+        return bool(self.unchecked)
 
     def check_file(self, checked: SegmentView) -> bool:
         """Notice a file that is missing or short, without a read. Raises StorageError.
 
-        Returns True for a newly missing file that is still open. `scrub` writes that file again.
+        Returns True for a newly missing file that is still open. A repair writes that file again.
         """
         segments = self._content.segments
         segment = segments.all[segments.holding(checked.base_offset)]
-        if segment is not checked:  # deleted or replaced meanwhile
+        if segment is not checked or segment.damage:  # deleted or replaced meanwhile, or known
             return False
         storage, file = segments.files.storage, segment.file
         stamp = storage.stamp(file.path)
-        if stamp is None and (segment in self._removed or not storage.exists(self._content.directory)):
+        if stamp is None and not storage.exists(self._content.directory):
             return False
         if stamp is None and file.keep_removed():
-            self._removed.append(segment)
-            self._doubt()
+            self.note_damage(segment, Damage(segment.base_offset, segment.base_offset, 0, 0))
             return True
         looks_short = stamp is None or stamp[1] < segment.size  # a stamp's second item is the size
         if looks_short and file.size() < segment.size:
-            self._mark_damaged(segment, segment.next_offset - 1)
+            self.unreadable(segment.next_offset - 1)
         return False
 
     def scrub(self, chunk: int) -> LogSteps[None]:
-        """Verify the rest of one unverified segment, `chunk` bytes per step. Raises StorageError."""
-        while self._removed:
-            try:
-                with contextlib.suppress(StorageFullError):  # the next `check_file` finds the file again
-                    if self._removed[0] in self._content.segments.all:
-                        yield from restore_file(self._content, self._removed[0])
-            finally:
-                del self._removed[0]
-        self._take_suspects()
-        if self._epochs_refuted:
-            yield from self._find_epochs()
-        files = {segment.file for segment in self._content.segments.all}
-        self.unverified = {file: span for file, span in self.unverified.items() if file in files}
-        for span in self.unverified.values():
-            if self._is_due(span):
-                layout = self._layout
-                with contextlib.closing(self._scrub_range(span, chunk)) as steps:
-                    for step in steps:
-                        yield step
-                        if self._layout != layout or self._content.segments.has_deleted(span.segment):
-                            return  # the file may be closed; the next scan continues
-                return
-
-    @property
-    def _layout(self) -> tuple[int, int, str | None]:
-        """A value that changes when segments are truncated or replaced."""
+        """Verify one unchecked segment, `chunk` bytes per step. Raises StorageError."""
+        if not self.needs_scrub:
+            return
         content = self._content
-        return content.truncations, content.replacements, content.failure
-
-    def _find_epochs(self) -> LogSteps[None]:
-        """Rebuild the leader epochs from the batches."""
-        content = self._content
-
-        def state() -> object:
-            return self._layout, content.segments.first_offset, content.epochs.entries
-
-        before = state()
-        observing = observe_in_steps(content.segments.all, content.epochs)
-        done = yield from take_while(observing, lambda: state() == before)
-        if done is None:
-            return  # the next scan restarts
-        evidence = done.result
-        self._epochs_refuted = False
-        if evidence.refutes_known:
-            content.replace_epochs(evidence.epochs())
-
-    def _scrub_range(self, span: UnverifiedRange, chunk: int) -> LogSteps[None]:
-        segment = span.segment
-        span.restart_if_truncated(self._content.truncations)
-        reader = BatchReader(segment, span.start, chunk)
-        # The batch at `span.end` is read too: only a successor shows that a base offset is too high.
-        while reader.position <= span.end and reader.position < segment.size:
-            try:
-                header, _ = yield from reader.next()
-            except KafkaError:
-                header = None
-            if header is None or not self.fits(header, segment, reader.position - header.size):
-                self._end_scrub(span, span.next_offset)
-                return
-            if header.base_offset < span.next_offset:
-                self._end_scrub(span, span.previous)  # this batch or its predecessor has a wrong offset
-                span.restart()  # so that readers verify the predecessor
-                return
-            if header.largest_timestamp > segment.largest_timestamp[0]:
-                span.is_time_index_wrong = True  # a search by time would pass over this batch
-            span.previous = span.next_offset
-            span.next_offset = header.next_offset
-            span.start = reader.position
-            yield None
-        is_short = reader.position >= segment.size and span.next_offset < segment.next_offset
-        if is_short and self._needs_whole_end(segment):
-            self._end_scrub(span, span.next_offset)
-            span.restart()  # an unverified read ends with its last batch, and not with the segment
-        elif self.unverified.get(segment.file) is span:  # unless it was marked unverified again
-            del self.unverified[segment.file]
-            self._end_scrub(span, None)
-            if span.is_time_index_wrong:
-                with contextlib.suppress(KafkaError):  # new damage, which the segment reports itself
-                    segment.rebuild_indexes()
-                self._content.segments.keep_warm(segment)
-
-    def _end_scrub(self, span: UnverifiedRange, damaged_at: int | None) -> None:
-        """Record the result of a verification. The result of a retry replaces the earlier finding."""
-        if span.is_retry:
-            span.is_retry = False
-            self.damaged.pop(span.segment.base_offset, None)
-        if damaged_at is not None:
-            self._mark_damaged(span.segment, damaged_at)
-
-    def readable_from(self) -> int | None:
-        """An offset after all known damage, from which the log can be read. None if nothing is unreadable.
-
-        The offset follows the damage closely, unless a corrupt header hides the next batches. Raises
-        StorageError.
-        """
-        content = self._content
-        offset = max(self.damaged.values(), default=-1)
-        if offset < content.local_start:
-            return None
-        segment, distance = content.segments.all[content.segments.holding(offset)], 1
-        while (probed := offset + distance) < segment.next_offset:
-            with contextlib.suppress(KafkaError):
-                found = segment.read(probed, 1, segment.next_offset, True)
-                size, _, base_offset = self._valid_prefix(found, segment) if found.size else (0, -1, -1)
-                if size:
-                    return max(offset + 1, min(probed, base_offset))
-            distance *= 2
-        return segment.next_offset
-
-    # Repairing other replicas.
-
-    def salvage(self, offset: int) -> LogSlice:
-        """The intact batch that begins at `offset`, although a corrupt header nearby fails each read.
-
-        Raises KafkaError(CORRUPT_MESSAGE) if there is no such batch; StorageError.
-        """
-        segments = self._content.segments
-        segment = segments.all[segments.holding(offset)]
-        position = find_anchored_batch(segment, offset)
-        found = None if position is None else next(scan_valid(segment.file, position, segment.size), None)
-        if found is not None and self.has_known_epoch(header := found[1]):
-            return LogSlice(segment.file, found[0], header.size, header.next_offset)
-        raise _damaged(offset)
-
-    def aborted(self, start: int, end: int) -> list[AbortedTransaction]:
-        """The aborted transactions whose markers lie in [start, end), for a replica that copies this range.
-
-        Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start.
-        """
-        found = [
-            aborted for aborted in self._content.segments.aborted_from(start) if aborted.last_offset < end
-        ]
-        if gap := self._content.producers.gap:
-            for aborted in found:
-                if aborted.first_offset < gap.end and aborted.last_offset >= gap.start:
-                    raise _unknown_outcome(aborted.first_offset)
-        return found
+        segment, source = next(iter(self.unchecked.items()))
+        layout, found_here = (content.truncations, content.failure), list[Damage]()
+        unlocated = [each for each in segment.damage if not each.is_located]
+        with contextlib.closing(walk(segment, content.facts, source, chunk=chunk)) as findings:
+            for found in findings:
+                if not isinstance(found, tuple):
+                    yield found
+                elif (damage := damage_of(found)) is None or segment.next_offset <= content.local_start:
+                    yield None
+                else:
+                    add_damage(found_here, damage)
+                    self.note_damage(segment, damage)
+                    yield None
+                if (content.truncations, content.failure) != layout or segment not in content.segments:
+                    self.refresh()
+                    return  # the file may be closed; the next scan begins again
+        if self.unchecked.get(segment) is source:
+            del self.unchecked[segment]
+        # The earlier findings stay where this walk has none: the cache may hide what the medium has lost.
+        for old in segment.damage:
+            is_explained = old in unlocated if source is Source.CACHE else False
+            if not is_explained and not any(map(old.overlaps, found_here)):
+                add_damage(found_here, old)
+        segment.damage = found_here
+        if found_here:
+            self._suspects.pop(segment.file, None)  # this walk's own failed reads
+        self.refresh()
 
 
-def _contains(segment: Segment, position: int, offset: int) -> bool:
-    """Whether the valid batch at `position`, which begins before `offset`, really has that offset.
+def damaged_at(offset: int) -> KafkaError:
+    """The error for a read of a damaged batch."""
+    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")
 
-    Only the predecessor shows that a base offset is too low. Raises StorageError.
-    """
-    header = read_header(segment.file.read_at(position, BATCH_OVERHEAD))
-    before = predecessor_in(segment, position, header)
-    return offset < header.next_offset and (before is None or before.next_offset <= header.base_offset)
+
+def _base_offset(identity: bytes) -> int:
+    return int.from_bytes(identity[:8], signed=True)
 
 
 def _window(found: LogSlice) -> int:
@@ -644,13 +394,3 @@ def _window(found: LogSlice) -> int:
         return 0
     window = min(max(first * MAX_VERIFIED_BATCHES, _WINDOW_OF_SMALL_BATCHES), MAX_VERIFIED_BYTES)
     return min(found.size, max(window, first))
-
-
-def _unknown_outcome(offset: int) -> KafkaError:
-    return KafkaError(
-        ErrorCode.CORRUPT_MESSAGE, f"a damaged batch may hide the end of the transaction at offset {offset}"
-    )
-
-
-def _damaged(offset: int) -> KafkaError:
-    return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {offset} is damaged")

@@ -1,39 +1,52 @@
-"""Repairs a corrupt segment from other replicas.
+"""Repairs a damaged segment from other replicas, and lifts the bar of a repaired log.
 
-The batches before the damage are copied locally. Each further batch comes from any replica that has the batch
-intact. The new segment is swapped in like a compacted segment.
+A repair is a generator. Beside its steps it yields a `Wanted` for each range that it needs, and the caller
+offers it the batches of one replica after the other. The new segment is swapped in like a compacted segment.
 
-A compacted log takes all batches from one source. The segments before the damage are replaced too. The source
-may have dropped tombstones, and our older segments would bring the deleted keys back. Later compacted
-segments are also replaced, since the source may have records whose tombstones or markers we have dropped.
-
-For example, our first segment has a=1, and our corrupt second segment has the tombstone of `a`. The source
-has dropped both. If only the second segment were replaced, our log would say a=1 for ever.
+`repair_segment` keeps the local batches, and takes only uncompacted copies. Each replica compacts by itself,
+so any other copy could bring back a deleted key. For example, our first segment has a=1, and our damaged
+second segment has the tombstone of `a`. The source has dropped both. With the source's second segment, our
+log would say a=1 for ever. `replace_compacted` therefore takes all compacted segments from one source.
 """
 
 from __future__ import annotations
 
 import contextlib
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Generator
 from operator import attrgetter
+from typing import Final, TypeVar
 
 from kafkawire.aliases import Buffer
-from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, placeholder_at
-from logstore.checkpoints import write_epochs_if_room
-from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
+from kafkawire.batches.rewriter import empty_batch, placeholder_at
+from kafkawire.errors import KafkaError
+from kafkawire.records import (
+    BATCH_OVERHEAD,
+    BatchHeader,
+    build_control_batch,
+    check_crc,
+    headers,
+    read_header,
+)
+from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.content import LogContent
-from logstore.epochs import NO_EPOCH, EpochCache
+from logstore.epochs import EpochCache
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import note_found
 from logstore.recovery.integrity import Integrity
-from logstore.recovery.producer_rebuild import ProducerRebuild
+from logstore.recovery.state import EpochsOfBatches, ProducerReplay
 from logstore.rolling import roll
-from logstore.segments.aborted import AbortedTransaction
-from logstore.segments.scan import MAX_SPAN
+from logstore.segments.damage import Damage, add_damage
+from logstore.segments.scan import MAX_SPAN, control_of
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, guarded
+from logstore.segments.walk import Batch, Found, Source, damage_of, walk
+from logstore.steps import LogStep, LogSteps, run
 
-_BASE_OFFSET = attrgetter("base_offset")
+_BASE_OFFSET: Final = attrgetter("base_offset")
+NOTHING: Final = range(0)
+
+T = TypeVar("T")
 
 
 class RepairAborted(Exception):  # noqa: N818 - not a new error
@@ -44,241 +57,383 @@ class RepairTooLarge(RepairAborted):
     """The range to repair does not fit into one segment, so the log needs a new copy."""
 
 
-class Repair:
-    """A running repair (see `repairing`). It needs the batches from `next_offset` to before `up_to`."""
+class Wanted:
+    """A request for the batches from `offset` on, and before `up_to`.
+
+    Only a source that has the batch of `proof`, an offset with its leader epoch, is known to have this log's
+    history. `takes` judges the first batch of an offer.
+    """
 
     def __init__(
         self,
-        content: LogContent,
-        integrity: Integrity,
-        old: list[Segment],
-        cleaned: CleanedSegment,
-        chunk: int,
-        compacted: bool,
+        offset: int,
+        up_to: int,
+        takes: Callable[[BatchHeader], bool],
+        proof: tuple[int, int] | None = None,
+        *,
+        takes_gap: bool = False,
     ) -> None:
-        self._content = content
-        self._integrity = integrity
-        self._old = old
-        self._cleaned = cleaned
-        self._chunk = chunk
-        self._compacted = compacted
-        self._truncations = content.truncations
-        self._end = old[0].base_offset
-        """The end offset of the new segment so far."""
-        self._aborted: list[AbortedTransaction] = []
-        self._forgotten = EpochCache()
-        """The epochs before the log's first known epoch, which were lost with their checkpoint."""
-        self.next_offset = self._end
-        self.up_to = old[-1].next_offset
-        self._log_start = content.local_start
-        self._starts_log = compacted or self._log_start > self._end
-        """Whether the new segment starts without producer state.
+        self.offset, self.up_to, self.proof = offset, up_to, proof
+        self._takes, self._takes_gap = takes, takes_gap
+        self.batches: deque[bytes] = deque()
+        self.is_answered = False
 
-        The markers of earlier transactions may be missing: compacted in the source, or below the log start.
-        """
-        self._rebuild: ProducerRebuild | None = None
-        if content.producers.incomplete:
-            self._rebuild = ProducerRebuild(content, self._end, self.up_to, starts_log=self._starts_log)
-        self._first_needed = old[0]
-        """The repair is given up if retention deletes this segment."""
-
-    @property
-    def may_change_source(self) -> bool:
-        """Whether the batches may come from several replicas. Each replica compacts its log by itself."""
-        return not self._compacted
-
-    def check(self) -> None:
-        """Raise RepairAborted if the log has changed since the repair started."""
-        content = self._content
-        if (
-            content.failure is not None
-            or content.truncations != self._truncations
-            or content.segments.has_deleted(self._first_needed)
-        ):
-            raise RepairAborted("the log has changed")
-
-    def copy(self) -> LogSteps[None]:
-        """Copy the valid batches before the damage, unless the log is compacted.
-
-        Raises RepairAborted, StorageError.
-        """
-        if self._rebuild is not None:
-            self._first_needed = self._content.segments.all[0]
-            yield from guarded(self._rebuild.replay_earlier(), self.check)
-            self._first_needed = self._old[0]
-        if not self._compacted:
-            yield from self._copy_from(self._old[0])
-            for transaction in self._old[0].aborted:
-                if transaction.last_offset < self._end:
-                    self._aborted.append(transaction)
-        self.next_offset = max(self._end, self._log_start)
-
-    def _copy_from(self, segment: Segment) -> LogSteps[None]:
-        first_damaged = self._integrity.damaged.get(segment.base_offset, segment.base_offset)
-        reader = BatchReader(segment, 0, self._chunk)
-        while self._end < first_damaged and not reader.at_end:
-            try:
-                header, data = yield from reader.next()
-            except KafkaError:
-                break
-            self.check()
-            fits = self._integrity.fits(header, segment, reader.position - header.size)
-            fits = fits and header.base_offset >= self._end
-            if not fits or header.next_offset > first_damaged:
-                break
-            if header.next_offset <= self._log_start:
-                yield None
-                self.check()
-                continue
-            yield from self._write(header, data)
-            self._end = header.next_offset
-
-    def _write(self, header: BatchHeader, batch: bytes) -> LogSteps[None]:
-        if self._rebuild is not None:
-            self._rebuild.note(header, batch)
-        if not self._cleaned.has_room(len(batch) + BATCH_OVERHEAD):  # a placeholder may follow
-            raise RepairTooLarge("the range to repair has too many bytes for one segment")
-        yield from self._cleaned.add(batch)
-        yield None
-        self.check()
-
-    def add(
-        self, records: Buffer, next_offset: int, aborted: Iterable[AbortedTransaction] = ()
-    ) -> LogSteps[None]:
-        """Append another replica's batches up to the given `next_offset`, with their aborted transactions.
-
-        Raises KafkaError(CORRUPT_MESSAGE) if they are corrupt too, and then changes nothing. Raises
-        RepairAborted, StorageError.
-        """
-        batches, aborted = self._verified(records, next_offset), list(aborted)
-        self._check_aborted(aborted)
-        for position, header in batches:
-            is_epoch_unknown = self._content.epochs.epoch_at(header.last_offset) == NO_EPOCH
-            if is_epoch_unknown and header.partition_leader_epoch > NO_EPOCH:
-                self._forgotten.assign(header.partition_leader_epoch, self._end)
-            self._end = header.next_offset
-            try:
-                yield from self._write(header, bytes(records[position : position + header.size]))
-            except KafkaError as error:
-                raise RepairAborted(f"the marker at offset {header.base_offset} is unreadable") from error
-        self._aborted += aborted
-        self.next_offset = max(self.next_offset, next_offset)
-
-    def _verified(self, records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
-        batches, end, reached = list(headers(records)), self._end, self.next_offset
-        for position, header in batches:
-            is_in_order = header.base_offset >= end and header.last_offset_delta >= 0
-            is_wanted = reached < header.next_offset <= min(next_offset, self.up_to)
-            fits = is_in_order and is_wanted and self._integrity.has_known_epoch(header)
-            if not fits or not check_crc(records, position, header):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {reached}")
-            end = reached = header.next_offset
-        is_short = sum(header.size for _, header in batches) < len(records)
-        if is_short or next_offset <= self.next_offset:
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"nothing at {reached}")
-        return batches
-
-    def _check_aborted(self, transactions: Iterable[AbortedTransaction]) -> None:
-        before = self._aborted[-1].last_offset if self._aborted else self._old[0].base_offset - 1
-        for transaction in transactions:
-            is_marker_in_order = before < transaction.last_offset < self.up_to
-            begins_before_marker = transaction.first_offset < transaction.last_offset
-            if not (is_marker_in_order and begins_before_marker):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{transaction} follows {before}")
-            before = transaction.last_offset
-
-    def finish(self) -> LogSteps[None]:
-        """Swap the new segment in. Raises RepairAborted, StorageError, FileNotFoundError."""
-        if self._end < self.up_to:
-            # Leave no gap between segments, which recovery would treat as lost writes.
-            epoch = max(0, self._content.epochs.epoch_at(self.up_to - 1))
-            yield from self._cleaned.add(placeholder_at(self.up_to - 1, epoch))
-            self.check()
-        rebuild = self._rebuild
-        aborted = self._aborted  # as the other replicas have reported them
-        if rebuild is not None and not rebuild.states.incomplete:
-            aborted = rebuild.aborted
-        for transaction in aborted:
-            self._cleaned.note_aborted(transaction)
-        if self._compacted:
-            self._content.note_purge(self.up_to)  # the source may have purged anything in the range
-        yield from self._cleaned.finish()
-        self.check()
-        clear_snapshot = None
-        if self._starts_log:
-            clear_snapshot = yield from self._content.snapshots.stage_empty(self._old[0].base_offset)
-        yield from self._content.until_idle()
-        self.check()
-        if rebuild is not None:
-            yield from guarded(rebuild.replay_later(self._chunk), self.check)
-            rebuild.install()
-        if clear_snapshot is not None:  # in one step with the rebuilt state and the segment
-            clear_snapshot()
-        self._restore_forgotten_epochs()
-        self._content.swap(self._old)
-        self._content.erased_to = 0
-        self._integrity.forget(self._old)
-        if self._compacted:
-            self._content.purges.count += 1
-            self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)
-        yield from self._content.sync_names()
-
-    def _restore_forgotten_epochs(self) -> None:
-        """The checkpoint is written before the swap, since a start does not look for earlier epochs."""
-        content = self._content
-        if earlier := self._forgotten.entries:
-            content.replace_epochs(EpochCache([*earlier, *content.epochs.entries]))
-            entries, with_checksum = content.epochs.entries, content.config.checksums_epochs
-            write_epochs_if_room(content.storage, content.directory, entries, with_checksum, durable=False)
+    def offer(self, records: Buffer) -> bool:
+        """Take a source's intact batches. No bytes mean that it has a gap up to `up_to`."""
+        batches: deque[bytes] = deque()
+        with contextlib.suppress(KafkaError):
+            for position, header in headers(records):
+                if not check_crc(records, position, header) or header.next_offset > self.up_to:
+                    break
+                batches.append(bytes(records[position : position + header.size]))
+        self.is_answered = (
+            self._takes(read_header(batches[0])) if batches else self._takes_gap and not records
+        )
+        if self.is_answered:
+            self.batches = batches
+        return self.is_answered
 
 
-def prepare_repair(content: LogContent, integrity: Integrity) -> LogSteps[None]:
-    """Wait for the roll without which `repairing` would give up. Raises StorageError."""
-    while integrity.damaged and _needs_roll(content, min(integrity.damaged)):
-        busy = roll(content)
-        if busy is None:
-            return
+RepairSteps = Generator[LogStep | Wanted, None, T]
+
+
+def repair_segment(
+    content: LogContent, integrity: Integrity, base_offset: int, chunk: int, given_up: range = NOTHING
+) -> RepairSteps[bool]:
+    """Repair as much of a segment as the sources allow. Returns whether the segment was replaced.
+
+    Empty batches take the place of what no source has of the offsets `given_up`. Raises RepairAborted,
+    StorageError, FileNotFoundError.
+    """
+    yield from _roll_past(content, base_offset)
+    segment = content.segments.all[content.segments.holding(base_offset)]
+    if segment is content.segments.active and segment.damage:  # an empty file that was removed
+        segment.file.reopen()
+        content.storage.open(segment.file.path, create=True).close()
+        segment.damage.clear()
+        integrity.refresh()
+        return True
+    if segment.base_offset != base_offset or not segment.damage:
+        raise RepairAborted("the damaged segment no longer exists")
+    repair = _Repair(content, integrity, [segment], chunk, given_up)
+    return (yield from _with_synced_names(content, _checked(content, segment, repair.mend())))
+
+
+def replace_compacted(content: LogContent, integrity: Integrity, chunk: int) -> RepairSteps[bool]:
+    """Replace a compacted log up to its first damaged segment, and at least its compacted range.
+
+    All batches must come from one source, which must have no damage there. Raises as `repair_segment` does.
+    """
+    if content.purged_to > content.end_offset:
+        raise RepairAborted("the log is still being copied")
+    yield from _roll_past(content, max(min(integrity.damaged, default=0), content.purged_to - 1))
+    if not integrity.damaged:
+        raise RepairAborted("the damaged segment no longer exists")
+    closed, number = content.segments.all[:-1], content.segments.holding(min(integrity.damaged))
+    old = closed[: max(number + 1, bisect_left(closed, content.compacted_to, key=_BASE_OFFSET))]
+    if len(old) <= number:
+        raise RepairAborted("the damaged segment is not closed")
+    if old[-1].next_offset - old[0].base_offset > MAX_SPAN:
+        raise RepairTooLarge("the range to repair has too many offsets for one segment")
+    repair = _Repair(content, integrity, old, chunk, NOTHING)
+    return (yield from _with_synced_names(content, _checked(content, old[0], repair.replace())))
+
+
+def _with_synced_names(content: LogContent, steps: RepairSteps[bool]) -> RepairSteps[bool]:
+    is_replaced = yield from steps
+    if is_replaced:
+        yield from content.sync_names()
+    return is_replaced
+
+
+def _roll_past(content: LogContent, offset: int) -> LogSteps[None]:
+    """Close the segment of `offset`, since only closed segments can be replaced."""
+    while content.segments.active.base_offset <= offset and (busy := roll(content)) is not None:
         yield busy
 
 
-def _needs_roll(content: LogContent, base_offset: int) -> bool:
-    """Whether the segments to replace include the active segment. Only closed segments can be replaced."""
-    active = content.segments.active.base_offset
-    has_purges_in_active = active < content.purged_to <= content.end_offset
-    return base_offset == active or has_purges_in_active
+def _checked(content: LogContent, first: Segment, steps: RepairSteps[T]) -> RepairSteps[T]:
+    """Take the steps while the log is not truncated, and has the segment `first`."""
+    truncations = content.truncations
+    with contextlib.closing(steps):
+        while content.failure is None and content.truncations == truncations and first in content.segments:
+            try:
+                step = next(steps)
+            except StopIteration as stop:
+                result: T = stop.value
+                return result
+            yield step
+    raise RepairAborted("the log has changed")
 
 
-@contextlib.contextmanager
-def repairing(content: LogContent, integrity: Integrity, high_watermark: int, chunk: int) -> Iterator[Repair]:
-    """Start repairing the first corrupt segment. An unfinished repair is discarded on exit.
+class _Repair:
+    """Writes one segment in place of the segments `old`. It has the offsets before `_end` so far."""
 
-    Only committed records can be repaired. Raises RepairAborted, StorageError, FileNotFoundError.
+    def __init__(
+        self, content: LogContent, integrity: Integrity, old: list[Segment], chunk: int, given_up: range
+    ) -> None:
+        self._content, self._integrity, self._old = content, integrity, old
+        self._chunk, self._given_up = chunk, given_up
+        self._facts = content.facts
+        self._end = old[0].base_offset
+        self._up_to = old[-1].next_offset
+        self._copies: deque[bytes] = deque()
+        self._damage: list[Damage] = []
+        """The damage that remains."""
+        self._has_mended = False
+        self._states = ProducerStates()
+        self._starts_log = self._facts.start_offset > self._end
+        """Whether the new segment starts without producers, since markers may be missing from then on."""
+
+    # One segment, batch by batch.
+
+    def mend(self) -> RepairSteps[bool]:
+        content, (segment,) = self._content, self._old
+        if not (yield from self._can_mend(segment)):
+            return False
+        if not self._starts_log:
+            replay = ProducerReplay(
+                content.snapshots, self._facts, content.producer_expiry, content.until_idle
+            )
+            earlier = content.segments.all[: content.segments.holding(segment.base_offset)]
+            self._states = yield from replay.derive(earlier, segment.base_offset)
+        with self._new_segment() as new:
+            is_doubtful = False
+            for found in walk(segment, self._facts, Source.CACHE, chunk=self._chunk):
+                if not isinstance(found, tuple):
+                    yield found
+                elif found.end > max(self._end, self._facts.start_offset):
+                    # An unverified batch behind a hole was found by a search, and may be foreign.
+                    is_doubtful = isinstance(found, Damage) or (is_doubtful and not found.has_entry)
+                    if is_doubtful or damage_of(found) is not None:
+                        is_doubtful &= yield from self._replace(new, found)
+                    else:
+                        yield from self._keep(new, found)
+            is_fruitless = self._damage and not self._has_mended
+            if is_fruitless and not any(each.start == each.end for each in segment.damage):
+                segment.damage = [each for each in segment.damage if each.is_located]
+                segment.file.report_damage()
+                self._integrity.refresh()
+                return False
+            for transaction in segment.aborted:
+                if transaction.last_offset >= self._facts.start_offset:
+                    new.aborted.include(transaction)
+            new.aborted.is_lost = segment.aborted.is_lost and self._states.incomplete
+            yield from self._swap(new)
+        return True
+
+    def _can_mend(self, segment: Segment) -> RepairSteps[bool]:
+        """Whether a new segment would have less damage. Finding that out is cheaper than a copy."""
+        start = self._facts.start_offset
+        for damage in tuple(segment.damage):
+            is_given_up = damage.start < self._given_up.stop and self._given_up.start < damage.end
+            if is_given_up or not damage.is_located or damage.end <= max(start, damage.start):
+                return True
+            for found in walk(segment, self._facts, Source.CACHE, start=damage.start, chunk=self._chunk):
+                if not isinstance(found, tuple):
+                    yield found
+                elif found.start >= damage.end:
+                    break
+                elif found.end > max(start, damage.start):
+                    self._copies.clear()
+                    if damage_of(found) is None or (yield from self._copy_of(found, max(found.start, start))):
+                        self._has_mended = True
+                        return True
+        return False
+
+    def _replace(self, new: CleanedSegment, found: Found) -> RepairSteps[bool]:
+        """Put copies in the place of a finding. Returns whether the next unverified batch is doubtful too."""
+        while (offset := max(self._end, found.start, self._facts.start_offset)) < found.end:
+            if copy := (yield from self._copy_of(found, offset)):
+                yield from self._write(new, copy)
+                if isinstance(found, Batch) and copy == found.data:
+                    return False
+            elif isinstance(found, Batch) and not found.is_lost:
+                yield from self._keep(new, found)
+                return False
+            else:
+                yield from self._leave_out(new, found, offset)
+        return True
+
+    def _copy_of(self, found: Found, offset: int) -> RepairSteps[bytes]:
+        """Another replica's batch at `offset`, or no bytes."""
+        content = self._content
+        is_hole = isinstance(found, Damage)
+        is_proof_needed = content.epochs.is_guessed and is_hole
+
+        def takes(header: BatchHeader) -> bool:
+            if isinstance(found, Batch) and found.has_entry and header == found.header:
+                return True
+            is_first = offset == self._facts.start_offset and header.base_offset < offset < header.next_offset
+            if header.base_offset != offset and not is_first:
+                return False
+            if not is_proof_needed and content.epochs.contradict(offset, header.partition_leader_epoch):
+                return False
+            if found.end < header.next_offset and (is_hole or damage_of(found) is not None):
+                return False
+            is_whole = header.record_count == header.last_offset_delta + 1
+            if isinstance(found, Batch) and found.has_entry:  # an erasure or an operator may have emptied it
+                return not content.is_compacted and not is_whole
+            return not content.is_compacted or (is_whole and offset >= content.compacted_to)
+
+        while self._copies and read_header(self._copies[0]).next_offset <= offset:
+            self._copies.popleft()
+        if is_proof_needed or not (self._copies and takes(read_header(self._copies[0]))):
+            proof = (found.end, content.epochs.epoch_at(found.end)) if is_proof_needed else None
+            wanted = Wanted(offset, self._up_to, takes, proof)
+            yield wanted
+            self._copies = wanted.batches
+        return self._copies[0] if self._copies else b""
+
+    def _leave_out(self, new: CleanedSegment, found: Found, offset: int) -> LogSteps[None]:
+        """Go on without the batches from `offset` on: give them up, or keep them as damage."""
+        given_up, position = self._given_up, new.size
+        if isinstance(found, Batch):
+            if found.end - 1 in given_up:
+                yield from self._write(new, _stand_in(found))
+                self._has_mended = True
+                return
+            left: Found = found
+            yield from new.add_hole(found.header.size, found.header, found.control)
+        else:
+            epochs = self._content.epochs
+            ends = [found.end, *(each for each in (given_up.start, given_up.stop) if each > offset)]
+            if offset in given_up:
+                ends += (each.start_offset for each in epochs.starts_within(offset + 1, found.end, 1))
+                epoch = epochs.epoch_at(offset if epochs.epoch_at(offset) >= 0 else found.end)
+                yield from self._write(new, placeholder_at(offset, max(0, epoch), min(ends) - offset))
+                self._has_mended = True
+                return
+            left = found._replace(start=offset, end=min(ends))
+            yield from new.add_hole(BATCH_OVERHEAD)
+        damage = damage_of(left)
+        assert damage is not None
+        add_damage(self._damage, damage._replace(position=position, end_position=new.size))
+        self._note(new, left)
+
+    # A compacted range, as a whole.
+
+    def replace(self) -> RepairSteps[bool]:
+        content = self._content
+        self._starts_log = True
+        offset = max(self._end, self._facts.start_offset)
+
+        def takes(header: BatchHeader) -> bool:
+            is_next = header.base_offset >= self._end and header.next_offset > offset
+            return is_next and not self._facts.epochs.contradict(
+                header.last_offset, header.partition_leader_epoch
+            )
+
+        with self._new_segment() as new:
+            while offset < self._up_to:
+                wanted = Wanted(offset, self._up_to, takes, takes_gap=True)
+                yield wanted
+                if not wanted.is_answered:
+                    return False
+                if not wanted.batches:  # recovery would treat a gap between segments as lost writes
+                    epoch = max(0, content.epochs.epoch_at(self._up_to - 1))
+                    wanted.batches.append(placeholder_at(self._up_to - 1, epoch))
+                for batch in wanted.batches:
+                    if not takes(read_header(batch)):
+                        return False
+                    yield from self._write(new, batch)
+                    offset = self._end
+            content.note_purge(self._up_to)  # the source may have purged anything in the range
+            yield from self._swap(new)
+            content.purges.count += 1
+            content.cleaned_to = min(content.cleaned_to, self._old[0].base_offset)
+        return True
+
+    # Writing.
+
+    def _new_segment(self) -> contextlib.AbstractContextManager[CleanedSegment]:
+        if self._content.rewriting:
+            raise RepairAborted("the log is being compacted")
+        return self._content.cleaned_segment(self._end, self._chunk)
+
+    def _keep(self, new: CleanedSegment, found: Found) -> LogSteps[None]:
+        assert isinstance(found, Batch)
+        if found.start >= self._end:
+            yield from self._write(new, bytes(found.data))
+
+    def _write(self, new: CleanedSegment, batch: bytes) -> LogSteps[None]:
+        if not new.has_room(len(batch) + BATCH_OVERHEAD):  # a placeholder may follow
+            raise RepairTooLarge("the range to repair has too many bytes for one segment")
+        header = read_header(batch)
+        self._note(new, Batch(new.size, header, control_of(batch, 0, header), batch, True))
+        yield from new.add(batch)
+        yield None
+
+    def _note(self, new: CleanedSegment, found: Found) -> None:
+        self._end = found.end
+        if (
+            aborted := note_found(self._states, found, self._facts, self._content.producer_expiry)
+        ) is not None:
+            new.aborted.append(aborted)
+
+    def _swap(self, new: CleanedSegment) -> LogSteps[None]:
+        content, base_offset = self._content, self._old[0].base_offset
+        if self._end < self._up_to:  # all records are deleted
+            yield from self._write(
+                new, placeholder_at(self._up_to - 1, max(0, content.epochs.epoch_at(self._end)))
+            )
+        yield from new.finish()
+        clear_snapshot = (yield from content.snapshots.stage_empty(base_offset)) if self._starts_log else None
+        yield from content.until_idle()
+        if clear_snapshot is not None:
+            clear_snapshot()
+        content.swap(self._old)
+        content.erased_to = 0
+        content.segments.all[content.segments.holding(base_offset)].damage = self._damage
+        self._integrity.refresh()
+
+
+def _stand_in(lost: Batch) -> bytes:
+    """What the entry of a lost batch can restore: a transaction marker, or a batch without its records."""
+    header = lost.header
+    if lost.control is None:
+        return empty_batch(header)
+    return build_control_batch(
+        lost.control.kind,
+        timestamp=header.max_timestamp,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        coordinator_epoch=lost.control.coordinator_epoch,
+        base_offset=header.base_offset,
+        leader_epoch=header.partition_leader_epoch,
+    )
+
+
+def lift_bar(content: LogContent) -> LogSteps[None]:
+    """Derive the state of a barred log again, as a start would. Raises RepairAborted, StorageError.
+
+    The log stays barred if a hole remains. A follower may append meanwhile.
     """
-    content.check_usable()
-    segments = content.segments
-    base_offset, offset = min(integrity.damaged.items(), default=(-1, -1))
-    found = [number for number, segment in enumerate(segments.all) if segment.base_offset == base_offset]
-    if not found or offset >= segments.all[found[0]].next_offset:
-        integrity.damaged.pop(base_offset, None)
-        raise RepairAborted("the corrupt segment no longer exists")
-    if content.rewriting:
-        raise RepairAborted("the log is being compacted")
-    if content.purged_to > content.end_offset:
-        raise RepairAborted("the log is still being copied")
-    (number,) = found
-    if _needs_roll(content, base_offset) and roll(content) is not None:
-        raise RepairAborted("the active segment is not closed yet")
-    compacted = content.is_compacted
-    old = _replaced(content, number) if compacted else [segments.all[number]]
-    if old[-1].next_offset > high_watermark:
-        raise RepairAborted("the range to repair is not fully committed yet")
-    if old[-1].next_offset - old[0].base_offset > MAX_SPAN:
-        raise RepairTooLarge("the range to repair has too many offsets for one segment")
-    with content.cleaned_segment(old[0].base_offset, chunk) as cleaned:
-        yield Repair(content, integrity, old, cleaned, chunk, compacted)
+    if content.is_barred and content.durability.torn_from is None:
+        for step in _checked(content, content.segments.all[0], _deriving(content)):
+            assert not isinstance(step, Wanted)
+            yield step
 
 
-def _replaced(content: LogContent, number: int) -> list[Segment]:
-    """The segments to replace if segment `number` of a compacted log is corrupt."""
-    closed = content.segments.all[:-1]
-    return closed[: max(number + 1, bisect_left(closed, content.compacted_to, key=_BASE_OFFSET))]
+def _deriving(content: LogContent) -> RepairSteps[None]:
+    replacements, segments = content.replacements, content.segments
+    epochs = None
+    if content.epochs.is_guessed:
+        end, facts = content.end_offset, content.facts._replace(epochs=EpochCache())
+        found = EpochsOfBatches(EpochCache(), facts, segments.first_offset)
+        yield from found.read(tuple(segments.all))
+        if (epochs := found.epochs).is_guessed:
+            return
+    replay = ProducerReplay(content.snapshots, content.facts, content.producer_expiry, content.until_idle)
+    yield from replay.derive(tuple(segments.all), content.end_offset)
+    yield from replay.go_on(tuple(segments.all), content.end_offset)
+    yield from content.until_idle()
+    replay.until_idle = tuple
+    states = run(replay.go_on(segments.all, content.end_offset))  # without a pause, so no append is missed
+    if states.incomplete or content.replacements != replacements:
+        return
+    if epochs is not None:
+        later = [each for each in content.epochs.entries if each.start_offset >= end]
+        content.replace_epochs(EpochCache([*epochs.entries, *later]))
+    states.verifications = content.producers.verifications
+    content.producers = states

@@ -19,7 +19,6 @@ from logstore.epochs import NO_EPOCH, EpochCache, EpochStart
 from logstore.producers.producers import ProducerStates
 from logstore.producers.summaries import state_of
 from logstore.recovery.checkpoint import RecoveryCheckpoint, Span
-from logstore.recovery.epoch_evidence import contradicts
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import scan_valid
 from logstore.segments.segment import Segment
@@ -28,12 +27,10 @@ _PIECE: Final = 1 << 20
 
 
 class Resumed(NamedTuple):
-    """The state at a checkpoint: the segment's epochs, its last batch, and the end of the batch before."""
+    """The state at a checkpoint, with the segment's epochs."""
 
     producers: ProducerStates
     epochs: list[EpochStart]
-    last: BatchHeader
-    previous_end: int
 
 
 def resume(
@@ -60,11 +57,10 @@ def resume(
         for offset in offsets:
             header = _header_at(segment, segment.locate(offset))
             was_synced = header.base_offset < recovery_point
-            if contradicts(epochs, header) or (was_synced and contradicts(known, header)):
+            if _contradicts(epochs, header) or (was_synced and _contradicts(known, header)):
                 return None
-        *earlier, last = segment.last_headers(2, 0)
         producers = ProducerStates(map(state_of, checkpoint.producers))
-        return Resumed(producers, epochs.entries, last, earlier[-1].next_offset if earlier else base)
+        return Resumed(producers, epochs.entries)
     return None
 
 
@@ -78,7 +74,7 @@ def _is_intact(segment: Segment, spans: tuple[Span, ...], epochs: EpochCache) ->
         if not _matches(segment.file, span):
             continue
         for _, header in scan_valid(segment.file, position, span.start):
-            if header.base_offset != offset or contradicts(epochs, header):
+            if header.base_offset != offset or _contradicts(epochs, header):
                 return False
             position, offset = position + header.size, header.next_offset
         if position != span.start or _header_at(segment, position).base_offset < offset:
@@ -107,3 +103,7 @@ def _restore(segment: Segment, checkpoint: RecoveryCheckpoint) -> None:
 
 def _header_at(segment: Segment, position: int) -> BatchHeader:
     return read_header(segment.file.read_at(position, BATCH_OVERHEAD))
+
+
+def _contradicts(epochs: EpochCache, header: BatchHeader) -> bool:
+    return epochs.contradict(header.base_offset, header.partition_leader_epoch)

@@ -28,8 +28,7 @@ from logstore.epochs import EpochCache, EpochStart
 from logstore.producers.expiry import expiry_at
 from logstore.producers.producers import ProducerStates
 from logstore.producers.summaries import ProducerSummary, state_of, summary_of
-from logstore.recovery.epoch_evidence import contradicts
-from logstore.recovery.recovery import LoadedLog, RecoveredEnd
+from logstore.recovery.recovery import LoadedLog
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
@@ -67,8 +66,6 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     epochs_unsaved: bool
     producers: tuple[ProducerSummary, ...]
     purged_to: int | None
-    recovered_end: RecoveredEnd | None = None
-    """A clean stop does not confirm the last batch of a recovery. Earlier releases skip this field."""
 
     @property
     def end_offset(self) -> int:
@@ -83,7 +80,7 @@ class LogSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
 def _can_be_summarized(content: LogContent) -> bool:
     producers = content.producers
     is_at_rest = content.failure is None and not content.rewriting
-    return is_at_rest and producers.gap is None and len(producers) <= MAX_PRODUCERS
+    return is_at_rest and not content.is_barred and len(producers) <= MAX_PRODUCERS
 
 
 def prepare(content: LogContent) -> None:
@@ -91,6 +88,8 @@ def prepare(content: LogContent) -> None:
     if not _can_be_summarized(content) or content.prepared == content.version:
         return
     active, durability = content.segments.active, content.durability
+    for job in content.saving_entries():
+        run_job(job)
     if active.size > SMALL_SEGMENT:
         durability.unsynced += active.save()
         content.snapshots.save(content.end_offset, content.producers)
@@ -106,7 +105,7 @@ def prepare(content: LogContent) -> None:
     content.prepared = content.version
 
 
-def summarize(content: LogContent, recovered_end: RecoveredEnd | None) -> LogSummary | None:
+def summarize(content: LogContent) -> LogSummary | None:
     """The summary of a log that is prepared and synced, else None. Raises StorageError."""
     if not _can_be_summarized(content) or content.prepared != content.version or content.needs_sync:
         return None
@@ -144,7 +143,6 @@ def summarize(content: LogContent, recovered_end: RecoveredEnd | None) -> LogSum
         content.epochs_unsaved or len(epochs) < len(entries),
         tuple(map(summary_of, content.producers)),
         content.purges.end,
-        recovered_end,
     )
 
 
@@ -172,19 +170,20 @@ def _read_last_header(content: LogContent) -> BatchHeader:
     data = active.file.read_at(position, active.size - position)
     header = read_header(data)
     fits = header.size == len(data) and header.next_offset == content.end_offset
-    if not fits or not check_crc(data, 0, header) or contradicts(content.epochs, header):
+    has_other_epoch = content.epochs.contradict(header.base_offset, header.partition_leader_epoch)
+    if not fits or has_other_epoch or not check_crc(data, 0, header):
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the last batch is damaged")
     return header
 
 
 def restore(
-    storage: Storage, directory: str, config: LogConfig, summary: LogSummary, now_ms: int
+    storage: Storage, directory: str, config: LogConfig, summary: LogSummary, now_ms: int, identity: bytes
 ) -> LoadedLog | None:
     """The parts of a summarized log; None if a file has changed. The caller compares `summary.stamp`.
 
     Raises StorageError.
     """
-    files = SegmentFiles(storage, directory)
+    files = SegmentFiles(storage, directory, identity)
     segments: list[Segment] = []
     try:
         for stamp, base_offset, next_offset, first_timestamp, largest, has_aborted in summary.segments:
@@ -216,5 +215,4 @@ def restore(
         inherited,
         summary.purged_to,
         summary.epochs_unsaved,
-        recovered_end=summary.recovered_end,
     )

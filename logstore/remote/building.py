@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from msgspec.structs import replace
+
 from kafkawire.aliases import Buffer
 from kafkawire.batches.rewriter import placeholder_at
 from kafkawire.records import ControlType, build_control_batch, read_header, stamp
@@ -42,6 +44,7 @@ class LogBuilder:
     def __init__(
         self, storage: Storage, directory: str, config: LogConfig, remote: RemoteLog, now_ms: int
     ) -> None:
+        config = replace(config, keeps_entries=False)  # entries name their partition, which may be a new one
         loaded = LogLoader(storage, directory, config, now_ms).begin()
         self._storage = storage
         self._content = LogContent(storage, directory, config, loaded, recovery_point=0, now_ms=now_ms)

@@ -8,13 +8,12 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import NamedTuple
 
 from logstore.busy import Busy
 from logstore.content import LogContent
 from logstore.disk.storage import StorageFullError
-from logstore.producers.replay import restore_producers
 from logstore.retention import count_expired, remove_segments
 from logstore.retention_policy import RetentionPolicy
 from logstore.rolling import roll
@@ -28,18 +27,17 @@ class DueSegments(NamedTuple):
 
 
 def close_due_segments(
-    content: LogContent, damaged: Collection[int], limit: int, now_ms: int, *, urgently: bool
+    content: LogContent, limit: int, now_ms: int, *, urgently: bool
 ) -> DueSegments | Busy | None:
-    """See `Log.close_due_segments`. `damaged` has the base offsets of the damaged segments."""
+    """See `Log.close_due_segments`."""
     content.check_usable()
     segments = content.segments
     uploaded = [segment for segment in segments.all if segment.base_offset < segment.next_offset <= limit]
     policy = RetentionPolicy.of_disk(content.config, now_ms)
     count = count_expired(content, policy, limit, len(uploaded), offloads=True)
-    if not content.producers.incomplete:  # otherwise only a repair rebuilds the producers' state
-        for number, segment in enumerate(uploaded, 1):
-            if segment.base_offset in damaged:  # the bucket has an intact copy
-                count = max(count, number)
+    for number, segment in enumerate(uploaded, 1):
+        if segment.damage:  # the bucket has an intact copy
+            count = max(count, number)
     if urgently:
         count = max(count, (len(uploaded) + 1) // 2)
 
@@ -76,7 +74,9 @@ def _keep_producers(content: LogContent, offset: int) -> bool:
     found, states = content.snapshots.load(at_most=offset)
     is_snapshot_lost = found != offset
     if is_snapshot_lost:
-        states = restore_producers(content.snapshots, content.segments.all, offset, content.producer_expiry)
+        states = content.producers_at(offset)
+        if states.incomplete:
+            return False
     try:
         paths = [content.snapshots.save_head(offset, states)] if len(states) else []
     except StorageFullError:

@@ -40,12 +40,16 @@ class AbortedTransaction(NamedTuple):
 
 
 class AbortedTransactions:
-    """The entries of one segment, by `last_offset`."""
+    """The entries of one segment, by `last_offset`.
 
-    __slots__ = ("_entries",)
+    An index that `is_lost` may lack entries until a replay of its segment. It is saved as an invalid file.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("_entries", "is_lost")
+
+    def __init__(self, *, is_lost: bool = False) -> None:
         self._entries: list[AbortedTransaction] = []
+        self.is_lost = is_lost
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -62,6 +66,16 @@ class AbortedTransactions:
         """Append a transaction, in marker order."""
         self._entries.append(transaction)
 
+    def include(self, transaction: AbortedTransaction) -> bool:
+        """Insert a transaction unless its marker has an entry. Returns whether it was missing."""
+        number = bisect_left(self._entries, transaction.last_offset, key=_LAST_OFFSET)
+        is_missing = (
+            number == len(self._entries) or self._entries[number].last_offset != transaction.last_offset
+        )
+        if is_missing:
+            self._entries.insert(number, transaction)
+        return is_missing
+
     def truncate(self, offset: int) -> None:
         """Forget the transactions whose marker lies at or past `offset`."""
         while self._entries and self._entries[-1].last_offset >= offset:
@@ -69,6 +83,8 @@ class AbortedTransactions:
 
     def encode(self) -> bytes:
         """The content of the `.txnindex` file."""
+        if self.is_lost:
+            return b"lost"
         return b"".join(_ENTRY.pack(_VERSION, *entry) for entry in self._entries)
 
     def save(self, storage: Storage, directory: str, base_offset: int, *, durable: bool = True) -> list[str]:

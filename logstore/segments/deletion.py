@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from logstore.disk.files import (
     DELETED,
+    ENTRIES,
     LOG,
     PRODUCER_SNAPSHOT,
     SEGMENT_INDEXES,
@@ -48,8 +49,9 @@ class DeletedSegments:
     def add(self, segment: Segment, *, keep_snapshot: bool = False) -> None:
         """Remove the segment from the log's directory listing; raises StorageError.
 
-        The log file goes first: the other files are then orphans, which the next start removes. The producer
-        snapshot is kept for a segment that replaces this segment.
+        The entries go first, since they would show a lost segment. The log file is next: the other files are
+        then orphans, which the next start removes. The producer snapshot is kept for a segment that replaces
+        this segment.
         """
         if not self.put_away(segment, keep_snapshot=keep_snapshot):
             # The full disk has no room for a new name, and a deletion is the way to get room.
@@ -59,6 +61,7 @@ class DeletedSegments:
 
     def put_away(self, segment: Segment, *, keep_snapshot: bool = False) -> bool:
         """The part of `add` that a thread may do; `note` must follow. False after a full disk."""
+        self._storage.remove(segment.path(ENTRIES))
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
         path, number = segment.path(LOG + DELETED), 0
         while self._storage.exists(path):

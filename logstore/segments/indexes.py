@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterable
 from struct import Struct
 from typing import Final
 
+from kafkawire.records import BatchHeader
 from logstore.disk.files import OFFSET_INDEX, TIME_INDEX, path_of, read_whole, write_whole
-from logstore.disk.storage import File, Storage
+from logstore.disk.storage import Storage
 from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY, CorruptIndexError, OffsetIndex, TimeIndex
-from logstore.segments.scan import in_order, scan_headers
+from logstore.segments.scan import in_order
 
 NO_TIMESTAMP: Final = -1
 MAX_TIMESTAMP: Final = 2**63 - 1
 
-_REBUILD_CHUNK: Final = 64 * 1024
 _SMALL_INDEX: Final = 64 * 1024
 _LAST_TIME: Final = Struct(">qi")
 
@@ -118,10 +119,10 @@ class Indexes:
         self._since_entry = size - self.offsets.last.position if self.offsets else size
 
     @classmethod
-    def rebuild(cls, file: File, base_offset: int, *, size: int, interval: int) -> Indexes:
-        """Rebuild both indexes from the segment's batch headers; raises StorageError, KafkaError."""
+    def rebuild(cls, batches: Iterable[tuple[int, BatchHeader]], base_offset: int, interval: int) -> Indexes:
+        """Rebuild both indexes from a segment's positions and headers; raises StorageError, KafkaError."""
         indexes = cls(base_offset, interval)
-        for position, header in in_order(scan_headers(file, 0, size, chunk=_REBUILD_CHUNK), base_offset):
+        for position, header in in_order(batches, base_offset):
             indexes.add(position, header.size, header.next_offset, header.largest_timestamp)
         return indexes
 

@@ -9,20 +9,42 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC, BatchHeader, check_crc, read_header
+from kafkawire.records import (
+    BATCH_OVERHEAD,
+    LOG_OVERHEAD,
+    MAGIC,
+    BatchHeader,
+    ControlRecord,
+    check_crc,
+    parse_control_record,
+    read_header,
+    records,
+)
 from logstore.disk.storage import File
 
 NEAR = 8 * 1024
 """Bytes that a scan of headers reads at a time."""
 _CHUNK = 1024 * 1024
-_AFTER_CRC_AT = 21
+IDENTITY_BYTES: Final = 21
+"""Bytes of a batch up to the end of its checksum, which covers all the rest."""
 _CHECKED = Struct(">qiibI2xi")
 """Base offset, length, leader epoch, magic, checksum and last offset delta."""
 MAX_SPAN: Final = 2**31
 """Limit of a segment's offset range: relative offsets are int32."""
 MAX_VERIFIED_BATCHES = 480
 """Limit of the batches that a read verifies and returns."""
+
+
+def control_of(buffer: Buffer, position: int, header: BatchHeader) -> ControlRecord | None:
+    """The marker in a producer's control batch, None for any other batch; raises KafkaError.
+
+    A control batch emptied by compaction has no marker.
+    """
+    if not (header.is_control and header.has_producer and header.record_count):
+        return None
+    return parse_control_record(next(records(buffer, position, header=header)))
 
 
 def scan_headers(
@@ -105,16 +127,16 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
         is_in_order = offset <= base_offset <= base_offset + delta < limit
         if not (is_whole and is_in_order and own_epoch == epoch and magic == MAGIC):
             return
-        if crc != crc32c(data[position + _AFTER_CRC_AT : following]):
+        if crc != crc32c(data[position + IDENTITY_BYTES : following]):
             return
         position, offset = following, base_offset + delta + 1
         ends.append((position, offset))
 
 
 class VerifiedRun(NamedTuple):
-    """Valid batches of one leader epoch: the base offset, the end position and the end offset of each."""
+    """Valid batches of one leader epoch: the IDENTITY_BYTES, end position and end offset of each."""
 
-    base_offsets: list[int]
+    identities: list[bytes]
     epoch: int
     ends: list[tuple[int, int]]
 
@@ -125,7 +147,7 @@ class VerifiedRun(NamedTuple):
         if first == stop or start != first_position:
             return None
         ends = [(position - start, offset) for position, offset in self.ends[first:stop]]
-        return VerifiedRun(self.base_offsets[first:stop], self.epoch, ends)
+        return VerifiedRun(self.identities[first:stop], self.epoch, ends)
 
 
 def verify_run(data: bytes | memoryview) -> VerifiedRun | None:
@@ -138,14 +160,14 @@ def verify_run(data: bytes | memoryview) -> VerifiedRun | None:
     position, offset = ends[-1]
     if len(data) - position >= BATCH_OVERHEAD and _CHECKED.unpack_from(data, position)[0] < offset:
         ends.pop()  # the last batch or its successor has a wrong offset
-    return VerifiedRun([_CHECKED.unpack_from(data, at)[0] for at, _ in ends[:-1]], epoch, ends[1:])
+    return VerifiedRun([bytes(data[at : at + IDENTITY_BYTES]) for at, _ in ends[:-1]], epoch, ends[1:])
 
 
 def _check_in_pieces(file: File, position: int, header: BatchHeader) -> bool:
     # A damaged length can be as large as the file: never hold more than a chunk in memory.
     crc = 0
     end = position + header.size
-    position += _AFTER_CRC_AT
+    position += IDENTITY_BYTES
     while position < end:
         piece = file.read_at(position, min(_CHUNK, end - position))
         if not piece:

@@ -1,23 +1,25 @@
-"""One segment of a log: a file of record batches, its indexes and its aborted transactions.
+"""One segment of a log: a file of record batches, its entries, its indexes and its aborted transactions.
 
 The positions of the newest batches are cached, so a tail read needs no lookup on disk. The active segment's
 indexes stay in memory and are saved when it is sealed. A closed segment's indexes are loaded on demand,
-checked against the log, and rebuilt on a mismatch.
+checked against the log, and rebuilt on a mismatch. Lookups pass over the known damage.
 """
 
 from __future__ import annotations
 
 import contextlib
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, Protocol, TypeVar
 
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransactions
+from logstore.segments.damage import Damage
+from logstore.segments.entries import Entries
 from logstore.segments.index import CorruptIndexError, IndexEntry
 from logstore.segments.indexes import NO_TIMESTAMP, Indexes, are_at_hand, peek_largest_timestamp
 from logstore.segments.loads import DiskLoad, WouldWait
@@ -32,19 +34,10 @@ RECENT_BATCHES: Final = 4096
 _RESUME_POINTS: Final = 32
 _LOOKED_PAST: Final = 16 * 1024
 """Bytes after a read's limit in which the read may look at headers."""
+_REBUILD_CHUNK: Final = 64 * 1024
 _NO_LIMIT: Final = 2**63 - 1
 
 _Found = TypeVar("_Found")
-
-
-class Hole(NamedTuple):
-    """A closed segment lacks the batches from `offset` to its end.
-
-    The missing batches may have aborted the transactions from `undecided_from` on.
-    """
-
-    offset: int
-    undecided_from: int
 
 
 class SegmentView(Protocol):
@@ -93,9 +86,10 @@ class Segment:
         "_storage",
         "aborted",
         "base_offset",
+        "damage",
+        "entries",
         "file",
         "first_timestamp",
-        "hole",
         "may_have_index",
         "next_offset",
         "opened_ms",
@@ -116,6 +110,7 @@ class Segment:
         self._interval = interval
         self.base_offset = base_offset
         self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
+        self.entries = Entries(files, base_offset)
         self.opened_ms = self.written_ms = now_ms
         self._resume: dict[int, int] = {}
         """The positions at which recent reads have ended, by offset. Their readers go on from there."""
@@ -137,6 +132,14 @@ class Segment:
         """Whether the segment has batches, and its last write is more than `duration_ms` ago."""
         return self.size > 0 and self.last_write_ms() < now_ms - duration_ms
 
+    @property
+    def lacks_end(self) -> bool:
+        """Whether the file ends before the segment's last batches."""
+        for damage in self.damage[-1:]:
+            has_no_bytes = damage.position == damage.end_position or damage.end_position > self.size
+            return damage.is_located and damage.start < damage.end == self.next_offset and has_no_bytes
+        return False
+
     def relocate(self, directory: str) -> None:
         """See `Log.relocate`."""
         self._directory = directory
@@ -147,7 +150,8 @@ class Segment:
         self.size = 0
         self.next_offset = self.base_offset
         self.first_timestamp = NO_TIMESTAMP
-        self.hole: Hole | None = None
+        self.damage: list[Damage] = []
+        """The ranges that cannot be read, ascending. An open log changes them through its `Integrity`."""
         self.aborted = AbortedTransactions()
         self._indexes: Indexes | None = Indexes(self.base_offset, self._interval)
         self._largest = (NO_TIMESTAMP, self.base_offset)
@@ -182,6 +186,12 @@ class Segment:
         self.size = position + size
         self.next_offset = next_offset
 
+    def note_hole(self, hole: Damage) -> None:
+        """Account for bytes and offsets without a known batch."""
+        if hole.end_position > self.size:
+            self.note(hole.end_position - self.size, hole.end, NO_TIMESTAMP)
+        self.next_offset = hole.end
+
     def truncate_file(self) -> None:
         """Truncate the file after the last batch, after a failed write or `truncate`; raises StorageError."""
         self.file.truncate(self.size)
@@ -199,9 +209,9 @@ class Segment:
             self._storage.remove(self.path(OFFSET_INDEX))
             self.may_have_index = False
 
-    def save_aborted(self) -> None:
-        """Write the transaction index; raises StorageError."""
-        self.aborted.save(self._storage, self._directory, self.base_offset)
+    def save_aborted(self, *, durable: bool = True) -> list[str]:
+        """Write the transaction index; returns the paths to sync. Raises StorageError."""
+        return self.aborted.save(self._storage, self._directory, self.base_offset, durable=durable)
 
     def saving(self) -> Callable[[], list[str]]:
         """As `save` for a roll, as work for a thread. No batch may be added until the work is done."""
@@ -217,34 +227,52 @@ class Segment:
         self.release()
         self._start_recent(self.next_offset)
 
-    def truncate(self, offset: int) -> None:
-        """Forget the batch containing `offset` and all later batches; raises StorageError, KafkaError."""
-        position = self.locate(offset)
-        indexes = self.indexes
-        self.size, self.hole = position, None
+    def truncate(self, position: int, offset: int, last: Sequence[tuple[int, BatchHeader]]) -> None:
+        """End the segment at `position` and `offset`. Raises StorageError.
+
+        `last` are the kept batches from the last kept index entry on, or more.
+        """
+        try:
+            indexes = self.indexes
+        except KafkaError:  # the damage is not located yet, and the index can do without the earlier batches
+            indexes = self._indexes = Indexes(self.base_offset, self._interval)
         indexes.truncate(position, offset)
+        for at, header in last:
+            indexes.add_unindexed(at, header.size, header.next_offset, header.largest_timestamp)
+        if not position:
+            self.first_timestamp = NO_TIMESTAMP
+        self.size, self.next_offset = position, offset
+        self._start_recent(offset)
         self.aborted.truncate(offset)
-        if not self._with_valid_index(self.load_tail):
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a wrong batch length at offset {self.next_offset}")
+        self.damage = [
+            each._replace(end=min(each.end, offset), end_position=min(each.end_position, position))
+            for each in self.damage
+            if each.start < offset
+        ]
 
     # Opening.
 
     def load_closed(self, next_offset: int, *, is_new: bool = False) -> None:
         """Open a closed segment without reading batches, unless an index needs rebuilding.
 
-        Raises CorruptIndexError (the transaction index), StorageError, KafkaError.
+        Raises StorageError.
         """
         self.size = self.file.size()
         self.next_offset = next_offset
         self._start_recent(next_offset)
-        self._load_aborted(is_new=is_new)
+        try:
+            self._load_aborted(is_new=is_new)
+        except CorruptIndexError:
+            self.aborted = AbortedTransactions(is_lost=True)
         self._indexes = None
         try:
             self._largest = peek_largest_timestamp(
                 self._storage, self._directory, self.base_offset, size=self.size, next_offset=next_offset
             )
         except CorruptIndexError:
-            self.rebuild_indexes()
+            self._largest = (NO_TIMESTAMP, self.base_offset)
+            with contextlib.suppress(KafkaError):  # a lookup tries again, once the damage is located
+                self.rebuild_indexes()
             self.release()
 
     def load_last(self) -> bool:
@@ -380,9 +408,10 @@ class Segment:
 
     def rebuild_indexes(self) -> Indexes:
         """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
+        batches = self._headers(0, self.size, _REBUILD_CHUNK)
         try:
             self._indexes = self.file.loads.waiting(
-                partial(Indexes.rebuild, self.file, self.base_offset, size=self.size, interval=self._interval)
+                partial(Indexes.rebuild, batches, self.base_offset, self._interval)
             )
         except KafkaError:
             self.file.report_damage()
@@ -423,10 +452,21 @@ class Segment:
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Position and header of the batches from `position` on; raises StorageError, KafkaError."""
         try:
-            yield from scan_headers(self.file, position, self.size)
+            yield from self._headers(position, self.size, NEAR)
         except KafkaError:
             self.file.report_damage()
             raise
+
+    def _headers(self, position: int, end: int, chunk: int) -> Iterator[tuple[int, BatchHeader]]:
+        for damage in tuple(self.damage):
+            if damage.end_position > position:
+                yield from scan_headers(self.file, position, min(damage.position, end), chunk=chunk)
+                position = damage.end_position
+        yield from scan_headers(self.file, position, end, chunk=chunk)
+
+    def is_damaged_at(self, position: int) -> bool:
+        """Whether a byte of the file belongs to the known damage."""
+        return any(each.position <= position < each.end_position for each in self.damage)
 
     def at_hand(self, read: Callable[[], _Found]) -> LogSteps[_Found]:
         """See `Loads.in_steps`."""
@@ -495,9 +535,9 @@ class Segment:
 
     def _scan_from(self, entry: IndexEntry, end: int) -> Iterator[tuple[int, BatchHeader]]:
         """Scan batches from an index entry; raises CorruptIndexError if the entry is wrong."""
-        checked = not entry.position
+        checked = not entry.position or self.is_damaged_at(entry.position)
         try:
-            for position, header in scan_headers(self.file, entry.position, end):
+            for position, header in self._headers(entry.position, end, NEAR):
                 if not checked and header.last_offset != entry.last_offset:
                     break
                 checked = True

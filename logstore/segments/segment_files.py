@@ -87,6 +87,12 @@ class FileSync:
             yield from descriptor.file.write_back()
         descriptor.file.sync()
 
+    def write_back_steps(self) -> Iterator[None]:
+        """Write a large file to the disk without a sync, and yield at each progress. Raises StorageError."""
+        descriptor = self._opened()
+        if descriptor is not None and isinstance(descriptor.file, LocalFile):
+            yield from descriptor.file.write_back()
+
     def sync(self) -> None:
         """See `Syncable`; raises StorageError."""
         for _ in self.steps():
@@ -222,6 +228,16 @@ class SegmentFile:
         """`read_at` for another thread, which leaves cold bytes out of the cache. Raises StorageError."""
         return partial(self._read_in_passing, self.descriptor())
 
+    def medium_reader(self) -> Callable[[int, int], bytes]:
+        """As `reader`, but past the page cache, which may still have bytes that the disk has lost."""
+        return partial(self._read_medium, self.descriptor())
+
+    def _read_medium(self, held: Descriptor, position: int, size: int) -> bytes:
+        try:
+            return self._files.storage.cache.read_medium(held.file, position, size)
+        except StorageError as error:
+            return self._failed_read(error)
+
     def _read_in_passing(self, held: Descriptor, position: int, size: int) -> bytes:
         cache = self._files.storage.cache
         if cache.has(held.file, position, size):
@@ -240,7 +256,7 @@ class SegmentFile:
             return self._failed_read(error)
 
     def _failed_read(self, error: StorageError) -> bytes:
-        if self._files.must_read or not self._files.is_repairable or not is_disk_failure(error):
+        if not self._files.tolerates(error):
             raise error
         self._files.has_failed_reads = True
         self.report_damage()
@@ -378,7 +394,7 @@ class SegmentFile:
         self.path += ".unlinked"  # a new segment may take the old name
 
     def keep_removed(self) -> bool:
-        """Keep the bytes of a file whose name is gone, until `reopen`. False if the file is not open."""
+        """Keep the bytes of a file whose name is gone, for its repair. False if the file is not open."""
         self._unlinked = self._unlinked if self.held is None else self.held
         return self._unlinked is not None
 
@@ -417,8 +433,10 @@ class SegmentFiles:
         "call_scrubber",
         "directory",
         "has_failed_reads",
+        "identity",
         "is_repairable",
         "is_retired",
+        "keeps_entries",
         "loads",
         "must_read",
         "storage",
@@ -426,9 +444,13 @@ class SegmentFiles:
         "sync_soon",
     )
 
-    def __init__(self, storage: Storage, directory: str) -> None:
+    def __init__(self, storage: Storage, directory: str, identity: bytes = b"") -> None:
         self.storage = storage
         self.directory = directory
+        self.identity = identity
+        """The topic id and the partition, without which an entry is invalid."""
+        self.keeps_entries = False
+        """See `LogConfig`."""
         self.loads = Loads()
         self.sync_soon: SyncSoon = sync_files
         self.is_retired = False
@@ -497,6 +519,10 @@ class SegmentFiles:
             self._unsynced = file.pinned = None
             self.note_reading(file)
         return sync
+
+    def tolerates(self, error: StorageError) -> bool:
+        """Whether a failed read counts as missing bytes, instead of failing the disk."""
+        return self.is_repairable and not self.must_read and is_disk_failure(error)
 
     @contextlib.contextmanager
     def insisting_on_reads(self) -> Iterator[None]:

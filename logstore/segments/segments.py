@@ -9,7 +9,6 @@ from zlib import crc32
 
 from logstore.config import LogConfig
 from logstore.disk.files import LOG, SyncSoon
-from logstore.recovery.damaged_truncation import truncate_segment
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.deletion import DeletedSegments
 from logstore.segments.scan import MAX_SPAN
@@ -47,6 +46,9 @@ class Segments:
         self.deleted = DeletedSegments(files.storage)
         self._bases = [segment.base_offset for segment in segments]
         self._warm: list[Segment] = []
+
+    def __contains__(self, segment: Segment) -> bool:
+        return self.all[self.holding(segment.base_offset)] is segment
 
     @property
     def first_offset(self) -> int:
@@ -173,11 +175,8 @@ class Segments:
         self._bases[number : number + len(old)] = [new.base_offset]
         self._warm = [segment for segment in self._warm if segment not in old]
 
-    def truncate(self, offset: int, *, keeps_holes: bool) -> None:
-        """Remove the batch that contains `offset` and all later batches; raises StorageError.
-
-        The first segment starts at or before `offset`. See `truncate_segment` for the caller's part.
-        """
+    def drop_after(self, offset: int) -> None:
+        """Delete the segments that begin after `offset`, which the first does not. Raises StorageError."""
         while self._bases[-1] > offset:
             self._delete(self.all[-1])
             del self.all[-1], self._bases[-1]
@@ -185,7 +184,6 @@ class Segments:
         self.files.activate(self.active.file)
         self.active.file.edits += 1  # outdates the running loads and copies
         self._warm = [segment for segment in self._warm if segment is not self.active]
-        truncate_segment(self.active, offset, keeps_holes=keeps_holes)
 
     def reset(self, offset: int, config: LogConfig, now_ms: int) -> None:
         """Delete every segment and begin an empty segment at `offset`; raises StorageError."""

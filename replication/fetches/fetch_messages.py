@@ -53,7 +53,10 @@ class FetchMode:
 
 
 class ReplicaHealth:
-    """The states of a replica's log; see `damaged_replicas`. The values leave room for a `FetchMode`."""
+    """The states of a replica's log; see `damaged_replicas`. The values leave room for a `FetchMode`.
+
+    BARRED may be added to another value.
+    """
 
     INTACT: Final = 0
     DAMAGED: Final = 4
@@ -61,6 +64,8 @@ class ReplicaHealth:
     """Damaged, and in need of a new copy."""
     UNCLEANED: Final = 16
     """Intact, but it refuses reads until it has repeated a cleaning (see `Compaction.is_behind`)."""
+    BARRED: Final = 32
+    """See `Log.is_barred`. The replica's fetch offset may lie past records that it has never had whole."""
 
 
 class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import TypeGuard
 
-from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, build_control_batch, stamp
 from logstore.log import Busy, LogAppendInfo, QueuedAppend
 from logstore.producers.producers import RESET_PRODUCER_ID
@@ -35,8 +34,6 @@ def append_stop_markers(
     busy = log.busy_for_appends()
     if busy is not None:  # the last copied batches may be on their way
         return busy
-    if log.producers.incomplete:
-        raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged, and may hide a transaction")
     forget_deleted_transactions(replica)
     stop_offset = log.end_offset
     needs_reset = resets_producers and log.end_offset > 0

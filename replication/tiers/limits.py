@@ -57,14 +57,9 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
     A mirror keeps the segment with its last batch, so that it compares with its source without the store.
     """
     remote = log.remote
-    if remote is None or not log.config.offloads or remote.start_offset > log.start_offset:
+    if remote is None or not log.config.offloads or log.is_barred or remote.start_offset > log.start_offset:
         return 0
     end = min(intact_end(log, log.agreed_end(remote)), high_watermark)
-    # Damage may hide some batches from the producer state. If the bucket knows of a transaction that is open
-    # before the end of that gap, the damaged segment stays: without it the log would forget the transaction.
-    gap, open_from = log.producers.gap, remote.undecided_from
-    if gap is not None and open_from is not None and open_from < gap.end:
-        end = min(end, gap.start)
     if is_mirrored and end == log.end_offset:
         end = log.view.segment_at(end - 1).base_offset
     return end if end >= log.compaction.purged_to else 0  # a follower below the purges is copied anew
@@ -72,7 +67,7 @@ def covered_end(log: Log, high_watermark: int, *, is_mirrored: bool) -> int:
 
 def tail_start(log: Log, covered: int) -> int:
     """The offset from which an empty follower copies the leader's `log`, given its `covered_end`."""
-    is_damaged = log.producers.incomplete or log.integrity.damaged
+    is_damaged = log.is_barred or log.integrity.damaged
     if covered <= log.local_start_offset or is_damaged:
         return log.local_start_offset
     is_small = not log.has_remote_head and log.size <= min(SMALL_LOG, log.config.segment_bytes)

@@ -199,7 +199,7 @@ def test_searches_by_time_do_not_wait(monkeypatch: pytest.MonkeyPatch, forgettin
 
 def test_scrubbing_leaves_nothing_in_the_cache(monkeypatch: pytest.MonkeyPatch) -> None:
     cold = ColdLog(monkeypatch)
-    cold.log.integrity.mark_all_unverified()
+    cold.log.integrity.mark_all_unchecked()
     cold.take(cold.log.integrity.scrub(10_000))
     assert (cold.waits, cold.cache.pages[FIRST_SEGMENT], cold.log.integrity.damaged) == (0, set(), {})
 

@@ -73,7 +73,7 @@ def test_a_verified_read_returns_as_many_large_batches_as_a_fresh_read(open_log:
     log = open_log()
     fill(log, 4, size=900_000)
     assert log.read(0, 4_000_000, up_to=4).next_offset == 4
-    log.integrity.mark_all_unverified()
+    log.integrity.mark_all_unchecked()
     assert log.read(0, 4_000_000, up_to=4).next_offset == 4
 
 

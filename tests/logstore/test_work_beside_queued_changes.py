@@ -51,7 +51,7 @@ def written(log: Log, *batches: bytes) -> Log:
 
 
 def find_damage(log: Log) -> None:
-    log.integrity.mark_all_unverified()
+    log.integrity.mark_all_unchecked()
     while log.integrity.needs_scrub:
         run(log.integrity.scrub(4096))
 

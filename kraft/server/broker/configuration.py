@@ -78,6 +78,7 @@ class _Resolved(msgspec.Struct, frozen=True):
     log_with_checkpoint: LogConfig
     log_with_checksum: LogConfig
     log_with_cleanings: LogConfig
+    log_with_entries: LogConfig
     replication: ReplicationSettings
     replication_with_bucket: ReplicationSettings
 
@@ -176,6 +177,8 @@ class BrokerConfiguration:
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
+        if allows(image, Level.DAMAGED_RANGES):
+            return resolved.log_with_entries
         if allows(image, Level.READABLE_REPLICAS):
             return resolved.log_with_cleanings
         if allows(image, Level.RESTORABLE_TABLES):
@@ -240,6 +243,7 @@ class BrokerConfiguration:
             min_insync_replicas=min_isr,
             replica_lag_time_max=lag,
             sync_before_acknowledging=log.flush_messages == 1,
+            elects_uncleanly=bool(values["unclean.leader.election.enable"]),
             leader_throttle=self._throttle(image, "leader.replication.throttled.rate", leaders),
             follower_throttle=self._throttle(image, "follower.replication.throttled.rate", followers),
             join_wait=min(lag, THROTTLED_JOIN_WAIT) if leaders or followers else None,
@@ -258,6 +262,7 @@ class BrokerConfiguration:
             with_checkpoint,
             with_checksum,
             with_cleanings,
+            replace(with_cleanings, keeps_entries=True),
             replication,
             with_bucket,
         )
@@ -279,6 +284,7 @@ class BrokerConfiguration:
                 "keeps_recovery_checkpoint",
                 "checksums_epochs",
                 "shares_cleanings",
+                "keeps_entries",
             ):
                 continue  # these follow the cluster's level
             if name in _BROKER_ONLY:

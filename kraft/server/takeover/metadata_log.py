@@ -18,7 +18,7 @@ from kafkawire.records import BatchHeader, records
 from kraft.server.takeover.logs import reading, segment_files
 from kraft.server.takeover.metadata_records import MetadataReplay, UnknownRecordError
 from kraft.server.takeover.model import KafkaMetadata, TakeoverError
-from logstore.recovery.salvage import find_valid_batch
+from logstore.segments.salvage import find_valid_batch
 from logstore.segments.scan import scan_valid
 from metadata.configs.takeover_keys import WITHOUT_NODES
 

@@ -21,7 +21,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
 from logstore.epochs import NO_EPOCH
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import control_of, note_batch
+from logstore.producers.replay import note_batch
 from logstore.producers.snapshots import encode_snapshot
 from logstore.remote.extents import Extent
 from logstore.remote.producer_layers import NextLayer, next_layer
@@ -40,6 +40,7 @@ from logstore.remote.upload.merging import Merged, choose_merged, small_tail
 from logstore.remote.upload.packing import Packer
 from logstore.remote.upload.reuse import find_reusable, has_content
 from logstore.segments.aborted import AbortedTransactions
+from logstore.segments.scan import control_of
 from logstore.segments.segment import SegmentView
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps, in_thread

@@ -74,7 +74,7 @@ from metadata.controller.commands.topic_commands import (
 )
 from metadata.controller.commands.voter_commands import MarkController
 from metadata.disk_use import DiskUse
-from metadata.log_ends import LastBatch, LogEnd
+from metadata.log_ends import LogEnd
 from metadata.records import (
     Endpoint,
     LastCleaningRecord,
@@ -242,8 +242,6 @@ class BrokerHeartbeat(msgspec.Struct, frozen=True):
     """From the reply to the registration; sent with `log_ends`."""
     wall_ms: int | None = None
     """As in the registration."""
-    last_batches: tuple[LastBatch | None, ...] = ()
-    """One for each of `log_ends`. Empty from a broker of an earlier release."""
 
 
 class BrokerHeartbeatReply(msgspec.Struct, frozen=True):

@@ -5,22 +5,19 @@ state: the brokers repeat them, and say how long they have waited. A new control
 wait of its predecessor.
 
 The rank of `former_isr` decides which replica a partition cannot do without, and breaks ties. A log that
-recovery has shortened ranks behind the intact logs (`reported_logs`). A log whose last batch may be corrupt
-does not compete with them (`doubtful_ends`).
+recovery has shortened or barred ranks behind the intact logs (`reported_logs`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from itertools import zip_longest
-from typing import Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
 import msgspec
 
 from metadata.controller.commands.all_commands import BrokerHeartbeat
 from metadata.controller.decision import ITEMS_PER_STEP, TopicRules, View
-from metadata.controller.partitions.doubtful_ends import ReportedLog, with_agreed_epochs, without_doubtful
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import (
     Brokers,
@@ -57,8 +54,15 @@ def best_log(partition: PartitionImage, logs: Mapping[int, LogEnd]) -> int:
     return leader
 
 
+class ReportedLog(NamedTuple):
+    """A replica's report, and whether its broker runs on an older disk image."""
+
+    end: LogEnd
+    is_older_copy: bool
+
+
 def _winner(partition: PartitionImage, logs: Mapping[int, ReportedLog]) -> int:
-    return with_agreed_epochs(best_log(partition, without_doubtful(logs, partition.unclean_elr)), logs)
+    return best_log(partition, {replica: log.end for replica, log in logs.items()})
 
 
 class _Reports(msgspec.Struct, frozen=True):
@@ -81,8 +85,8 @@ class BestCopies:
             return
         if known is None or known.broker_epoch != command.broker_epoch:
             known = _Reports(command.broker_epoch, {})
-        for end, last in zip_longest(command.log_ends, command.last_batches[: len(command.log_ends)]):
-            known.logs[end.topic_id, end.partition] = ReportedLog(end, last, command.is_older_copy)
+        for end in command.log_ends:
+            known.logs[end.topic_id, end.partition] = ReportedLog(end, command.is_older_copy)
         self._reports[command.broker_id] = known
 
     def elect(

@@ -327,7 +327,7 @@ async def test_a_load_waits_for_the_repair_of_a_corrupt_segment(scene: Scene) ->
     (name,) = [name for name in scene.replica.storage.list(log.directory) if name.endswith(".log")]
     path = f"{log.directory}/{name}"
     scene.replica.storage.flip_bit(path, 8 * 70)
-    log.integrity.mark_all_unverified()
+    log.integrity.mark_all_unchecked()
     scene.lead()
     async with running(scene.runtime.run()):
         while not log.integrity.damaged:

@@ -75,7 +75,7 @@ class DamagedBroker:
         for _ in range(4):
             log.append_as_leader(build_batch([(NOW_MS, None, b"x" * 40)]), 0, NOW_MS)
         storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
-        log.integrity.mark_all_unverified()
+        log.integrity.mark_all_unchecked()
         self.partition = LocalReplica(
             "t", KEY, log, US, ReplicationSettings(), PendingWork(lambda: None), high_watermark=4
         )
@@ -210,7 +210,7 @@ async def test_a_long_backlog_lets_the_start_and_doubted_logs_go_first(
 
     async with running(scrubber_of(here, Refusing(clock, 1), clock).run()):
         await asyncio.sleep(0)
-        here.logs[bytes(16), count - 1].log.integrity.mark_all_unverified()
+        here.logs[bytes(16), count - 1].log.integrity.mark_all_unchecked()
         await until(unverified, lambda left: left < count)
         assert [each.index for each in here if not each.log.integrity.needs_scrub] == [count - 1]
         clock.now += log_scrubber.SETTLING_TIME
@@ -226,7 +226,7 @@ class TwoLogs(DamagedBroker):
         log = Log.open(self.storage, "data/u-0", LogConfig(segment_bytes=300), now_ms=NOW_MS)
         for _ in range(40):
             log.append_as_leader(build_batch([(NOW_MS, None, b"x" * 40)]), 0, NOW_MS)
-        log.integrity.mark_all_unverified()
+        log.integrity.mark_all_unchecked()
         key = (bytes(16), 0)
         self.first = LocalReplica(
             "t", key, log, US, ReplicationSettings(), PendingWork(lambda: None), high_watermark=40

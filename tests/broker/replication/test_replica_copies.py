@@ -92,7 +92,7 @@ def test_a_request_that_cannot_be_served_is_refused(
 
 def test_a_corrupt_batch_is_not_copied(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
-    serving.log.integrity.mark_all_unverified()
+    serving.log.integrity.mark_all_unchecked()
     with pytest.raises(KafkaError) as refused:
         serving.ask(*KEY, 0, COMMITTED)
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
@@ -109,7 +109,7 @@ def test_a_batch_with_a_higher_offset_is_not_copied_in_place_of_its_successor(se
 def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: Fixture) -> None:
     """The requester would treat the batch as compacted and drop it permanently."""
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # a bit of the batch's last offset
-    serving.log.integrity.mark_all_unverified()
+    serving.log.integrity.mark_all_unchecked()
     with pytest.raises(KafkaError) as refused:
         serving.ask(*KEY, 0, 1)
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
@@ -123,7 +123,7 @@ def test_a_malformed_reply_is_refused(value: Any) -> None:
 
 
 def test_a_disk_failure_is_reported(serving: Fixture) -> None:
-    serving.log.integrity.mark_all_unverified()
+    serving.log.integrity.mark_all_unchecked()
     serving.storage.fail_reads()
     with pytest.raises(StorageError):
         serving.ask(*KEY, 0, COMMITTED)

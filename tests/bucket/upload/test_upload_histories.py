@@ -12,7 +12,7 @@ from kraft.server.broker.bucket.upload.uploader import Uploader
 from logstore.config import LogConfig
 from logstore.disk.page_cache import PageCache
 from logstore.epochs import EpochCache
-from logstore.producers.replay import control_of
+from logstore.segments.scan import control_of
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.producer_layers import merge_layers
 from logstore.segments.aborted import AbortedTransactions

@@ -131,7 +131,7 @@ def test_damage_by_failed_reads_ends_when_the_segment_verifies(
     if is_flipped:
         harm(harmed, "flip", number)
     harm(harmed, "bad sector", number)
-    integrity.mark_all_unverified()
+    integrity.mark_all_unchecked()
     for _ in range(2):
         verify_all(harmed.log, do_all)
         assert list(integrity.damaged) == [base_of(harmed, number)]
@@ -188,7 +188,7 @@ def test_readable_from_gives_an_offset_behind_the_damage(do_all: DoAll, byte: in
     harmed, healthy = running()
     log, second = harmed.log, base_of(harmed, 1)
     harmed.storage.flip_bit(harmed.segments()[1], 8 * byte)
-    log.integrity.mark_all_unverified()
+    log.integrity.mark_all_unchecked()
     verify_all(log, do_all)
     readable = log.integrity.readable_from()
     if byte == 70:

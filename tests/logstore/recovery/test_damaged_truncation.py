@@ -75,7 +75,7 @@ def check_repair(harmed: Replica, healthy: Replica, end: int, do_all: DoAll, the
     log, whole = harmed.log, batches_of(healthy.log)
     assert log.end_offset == end
     log.append_as_follower(b"".join(whole[end:]))
-    log.integrity.mark_all_unverified()
+    log.integrity.mark_all_unchecked()
     verify_all(log, do_all)
     if log.integrity.damaged:
         do_all(log.prepare_repair())

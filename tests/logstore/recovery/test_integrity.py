@@ -70,7 +70,7 @@ def test_no_flipped_bit_is_read_and_each_is_repaired(do_all: DoAll, data: st.Dat
     repair(log, healthy.log, do_all)
     verify_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.unverified
+    assert not log.integrity.unchecked
     assert batches_of(log) == wanted
     assert log.aborted_transactions(0, log.end_offset) == aborted
     rotten.close_cleanly()
@@ -163,9 +163,9 @@ def test_a_compacted_log_also_replaces_the_segments_before_the_damage(do_all: Do
 
 def test_the_whole_log_can_be_verified_again(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
-    assert not replica.log.integrity.unverified, "this process has verified the batches that it wrote"
+    assert not replica.log.integrity.unchecked, "this process has verified the batches that it wrote"
     replica.storage.flip_bit(replica.segments()[0], 8 * 70)
-    replica.log.integrity.mark_all_unverified()
+    replica.log.integrity.mark_all_unchecked()
     verify_all(replica.log, do_all)
     assert list(replica.log.integrity.damaged) == [0]
 
@@ -190,7 +190,7 @@ def test_a_read_over_a_gap_does_not_disturb_a_scrub(do_all: DoAll) -> None:
             assert log.read(offset, 400, up_to=log.end_offset).size
     verify_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.unverified
+    assert not log.integrity.unchecked
 
 
 def test_a_read_over_a_gap_verifies_only_nearby_batches() -> None:
@@ -224,7 +224,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(
         verify_all(log, do_all)
         log.integrity.damaged.clear()
     else:
-        del log.integrity.unverified[log.read(second, 400, up_to=log.end_offset).file]
+        del log.integrity.unchecked[log.read(second, 400, up_to=log.end_offset).file]
     with pytest.raises(KafkaError, match="damaged"):
         log.read(second - 1, 400, up_to=log.end_offset)
     assert list(log.integrity.damaged) == [first]
@@ -247,7 +247,7 @@ def test_a_segment_may_be_compacted_away_while_it_is_scrubbed(do_all: DoAll, tak
     do_all(steps)
     verify_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.unverified
+    assert not log.integrity.unchecked
 
 
 def test_a_scrub_continues_while_retention_deletes_segments_before_it(do_all: DoAll) -> None:
@@ -260,11 +260,11 @@ def test_a_scrub_continues_while_retention_deletes_segments_before_it(do_all: Do
     for step in itertools.islice(steps, 3):
         if step is not None:
             step()
-    unverified = len(log.integrity.unverified)
+    unverified = len(log.integrity.unchecked)
     log.request_start(log.read(0, 10_000, up_to=log.end_offset).next_offset)
     assert log.apply_retention(NOW_MS, log.end_offset) == 1
     do_all(steps)
-    assert len(log.integrity.unverified) == unverified - 1
+    assert len(log.integrity.unchecked) == unverified - 1
 
 
 def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll) -> None:
@@ -274,7 +274,7 @@ def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll)
     replica.reopen()
     log = replica.log
     steps = iter(log.integrity.scrub(100))
-    while log.integrity.unverified and next(iter(log.integrity.unverified.values())).next_offset < COUNT // 2:
+    while log.integrity.unchecked and next(iter(log.integrity.unchecked.values())).next_offset < COUNT // 2:
         step = next(steps)
         if step is not None:
             step()
@@ -284,7 +284,7 @@ def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll)
     do_all(steps)
     verify_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.unverified
+    assert not log.integrity.unchecked
 
 
 @pytest.mark.parametrize("number", [0, 1])

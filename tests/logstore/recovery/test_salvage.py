@@ -10,7 +10,7 @@ import pytest
 from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
-from logstore.recovery.salvage import find_valid_batch
+from logstore.segments.salvage import find_valid_batch
 from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile

@@ -225,7 +225,6 @@ class BrokerLifecycle:
             disks=self._sources.disk_use(),
             log_dirs_report=self._log_dirs_report,
             log_ends=log_ends,
-            last_batches=tuple(map(self._leaderless.last_batch, log_ends)),
             is_older_copy=self._is_older_copy and bool(log_ends),
             wall_ms=self._clock.wall_ms(),
         )

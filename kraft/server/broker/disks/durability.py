@@ -23,6 +23,7 @@ from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.loading import when_at_hand
+from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from logstore.busy import Busy
@@ -127,7 +128,7 @@ class Durability(Part):
                 for lane in self._wakes:
                     group.create_task(self._sync_on_demand(lane))
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
-                group.create_task(self._every(self._settings.recovery_points, self._flush_closed_segments))
+                group.create_task(self._every(self._settings.recovery_points, self._sync_written_logs))
                 group.create_task(self._expiring(self._settings.retention, self._retain))
                 group.create_task(self._often(self._settings.removal, self._remove_expired_files))
                 group.create_task(self._expiring(self._settings.producers, self._expire_producers))
@@ -180,15 +181,17 @@ class Durability(Part):
     async def _checkpoint_watermarks(self) -> None:
         await spread(self._directories.checkpoints.high_watermark_steps(self._replicas), self._clock)
 
-    async def _flush_closed_segments(self) -> None:
-        """Sync closed segments, so that a restart need not recover them."""
-        stale = [
+    async def _sync_written_logs(self) -> None:
+        """Sync all written logs, so that a recovery takes only the last round's bytes for a torn write."""
+        written = [
             partition
             async for partition in in_turns(self._replicas, self._clock)
-            if partition.log.has_unsynced_closed_segments
+            if self._exists(partition) and partition.log.prepare_periodic_sync()
         ]
-        if stale:
-            await self.syncs.sync(stale)
+        for partition in written:
+            if (busy := partition.log.busy()) is not None:  # the entries are being written
+                await until_ready(busy)
+        await self.syncs.sync_many(written)
         await self.write_checkpoints()
 
     async def write_checkpoints(self) -> None:

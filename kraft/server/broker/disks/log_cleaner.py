@@ -249,7 +249,7 @@ class LogCleaner(Part):
         is_located = log.integrity.has_reports
         self._uncleanable[partition.key] = None if is_located else log.first_segment_offset
         if not is_located:
-            log.integrity.mark_all_unverified()  # the next verification locates the damage
+            log.integrity.mark_all_unchecked()  # the next verification locates the damage
         self._events.error("log.uncleanable", **_name(partition), failure=str(error))
 
     async def _clean(self, partition: LocalReplica) -> bool:

@@ -19,6 +19,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
+from itertools import chain, islice
 from typing import NamedTuple, TypeVar
 from uuid import UUID
 
@@ -72,6 +73,7 @@ from logstore.recovery.recovery import Recovered
 from logstore.recovery.summary import LogSummary
 from logstore.segments.loads import LoadObserver
 from logstore.segments.segment_files import SegmentFile
+from logstore.segments.walk import Batch
 from logstore.steps import BlockingCall, LogSteps, in_thread, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
@@ -306,7 +308,6 @@ class LogDirectories:
             log = yield from self._open_files(f"{parent}/{name}", topic_id, config, known, clean, is_new)
             if parent in self.states.online:
                 self.shortened.note(topic_id, key[1], log, known[RECOVERY_POINTS])
-        self._report_recovery(log, known[RECOVERY_POINTS])
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
         yield from self.checkpoints.lowering_steps(parent, key, log)
         if known[LOG_STARTS] > self.checkpoints.offsets(parent, LOG_STARTS).get(key, 0):
@@ -339,6 +340,7 @@ class LogDirectories:
             now_ms,
             known[LOG_STARTS],
             high_watermark=known[HIGH_WATERMARKS],
+            identity=_identity(directory, topic_id),
         )
         return (yield from _opened(directory, BlockingCall(work, is_short=summary.is_quick)))
 
@@ -355,6 +357,8 @@ class LogDirectories:
             clean=clean,
             log_start=known[LOG_STARTS],
             start_is_exact=clean and not new and self._has_checkpointed_start(directory),
+            identity=_identity(directory, topic_id),
+            before_cut=partial(self._record_loss, directory, topic_id, known[HIGH_WATERMARKS]),
         )
         begin = self._create if new else partial(self._resume, synced=known[RECOVERY_POINTS])
         return _opened(directory, BlockingCall(partial(begin, directory, topic_id, open_log), is_short=new))
@@ -461,24 +465,20 @@ class LogDirectories:
         self.shortened.mark(log, synced)
         return log
 
-    def _report_recovery(self, log: Log, synced: int) -> None:
-        last, lost = log.recovered_end, log.recovered
-        if last is not None and last.follows_gap and last.header.next_offset > synced:
-            gap = {"offset": last.previous_end, "end": last.header.base_offset}
-            self._events.warning("log.unconfirmed_gap", directory=log.directory, **gap)
-        if lost is None and log.end_offset < synced:  # the last batches or segments were missing
-            lost = Recovered(log.end_offset, 0, was_synced=True)
-        if lost is None:
-            return
+    def _record_loss(
+        self, directory: str, topic_id: UUID, high_watermark: int, lost: Recovered, rest: Iterator[Batch]
+    ) -> None:
+        """Report what a recovery is about to cut, and keep it if it may be committed. Runs in its thread."""
         # A torn tail is normal after a kill or power loss. The loss of synced records is an error.
         report = self._events.error if lost.was_synced else self._events.warning
         report(
-            "log.cut",
-            directory=log.directory,
-            offset=lost.offset,
-            bytes=lost.size,
-            was_synced=lost.was_synced,
+            "log.cut", directory=directory, offset=lost.offset, bytes=lost.size, was_synced=lost.was_synced
         )
+        self.shortened.mark_directory(directory)
+        first = list(islice(rest, 1))
+        if first or lost.was_synced or (lost.size and lost.offset < high_watermark):
+            offsets = range(lost.offset, high_watermark)
+            self.truncated_records.keep_recovered(directory, topic_id, offsets, chain(first, rest))
 
     def delete(self, log: Log) -> None:
         """See `LogHost`."""
@@ -640,6 +640,11 @@ class LogDirectories:
     def space(self, path: str) -> tuple[int, int]:
         """Total and usable bytes of the volume; -1 where that is not known."""
         return self._storage.space(path)
+
+
+def _identity(directory: str, topic_id: UUID) -> bytes:
+    """The topic id and the partition of a log, for its entries."""
+    return topic_id.bytes + directory.rpartition("-")[2].encode()
 
 
 def _opened(directory: str, opening: BlockingCall[_Opened]) -> LogSteps[_Opened]:

@@ -1,8 +1,8 @@
-"""Detects bit rot in this broker's logs, and repairs it from other replicas.
+"""Finds the damage in this broker's logs, and has it repaired (see `log_repairs`).
 
 Segments of an earlier process are verified after the start, and all segments periodically. Reads verify too
-(see `logstore.recovery.integrity`). A corrupt segment is rewritten from other replicas while the log stays
-in use. The partition's leader learns of the damage, and of failed repairs (`replication.damaged_replicas`).
+(see `logstore.recovery.integrity`). The partition's leader learns of the damage, and of failed repairs
+(`replication.damaged_replicas`).
 
 A log calls the scrubber when it has grown or is in doubt. The other logs cost nothing between two scrubs.
 """
@@ -11,33 +11,28 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import OrderedDict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from math import inf
-from typing import Any
 
 import msgspec
 
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.broker.disks.log_repairs import CHUNK, LogRepairs, name_of
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part, Stage
-from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest, read_copy
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
-from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
-from kraft.server.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
-from logstore.log import LogSlice
-from logstore.recovery.repair import Repair, RepairAborted, RepairTooLarge
-from logstore.segments.loads import Load
+from logstore.recovery.repair import RepairAborted, RepairTooLarge
 from logstore.segments.segment import SegmentView
 from logstore.steps import LogStep
 from replication.fetches.fetch_messages import ReplicaHealth
@@ -61,8 +56,6 @@ BACKLOG_PAUSE = 0.01
 """Seconds between segments while more than LONG_BACKLOG logs wait. The byte limit misses tiny segments."""
 SETTLING_TIME = 30.0
 """Seconds for which a long backlog waits after a start, while the replicas join their ISRs."""
-_CHUNK = 512 * 1024
-_COPY_TIMEOUT = 10.0
 
 
 class ScrubberSettings(msgspec.Struct, frozen=True):
@@ -99,8 +92,8 @@ class LogScrubber(Part):
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
-        self._metadata = metadata
-        self._peer_of = peer_of
+        self._repairs = LogRepairs(replicas, metadata, peer_of, clock)
+        self._repairing = asyncio.Lock()
         self._clock = clock
         self._settings = settings
         self._on_repaired = on_repaired
@@ -167,7 +160,7 @@ class LogScrubber(Part):
             self._files = self._all_files()
         for partition, segment in due:
             if self._is_usable(partition) and partition.log.integrity.check_file(segment):
-                self._events.warning("log.file_removed", **_name(partition), segment=segment.base_offset)
+                self._events.warning("log.file_removed", **name_of(partition), segment=segment.base_offset)
 
     def _all_files(self) -> Iterator[tuple[LocalReplica, SegmentView]]:
         for partition in self._replicas:
@@ -182,8 +175,9 @@ class LogScrubber(Part):
             for partition in self._damaged:
                 now = self._clock.monotonic()
                 is_due = self._retry_at.get(partition.key, now) <= now
-                if is_due and self._is_usable(partition) and partition.log.integrity.damaged:
-                    await self._repair(partition)
+                if is_due and self._is_usable(partition) and self._needs_repair(partition):
+                    async with self._repairing:
+                        await self._repair(partition)
                     self._has_damaged.set()  # the log may have further corrupt segments
                     await asyncio.sleep(0)  # a failed repair may not have awaited anything
 
@@ -198,7 +192,7 @@ class LogScrubber(Part):
             del self._watched[key]  # before the look, so that no call from another thread is lost
             if (partition := self._replicas.by_key(key)) is not None:
                 self._look_at(partition)
-                if partition.log.integrity.damaged:
+                if self._needs_repair(partition):
                     damaged.append(partition)
             if number % LOGS_PER_STEP == 0:
                 self._surveyed = number
@@ -211,14 +205,14 @@ class LogScrubber(Part):
         async for partition in in_turns(self._replicas, self._clock):
             integrity = partition.log.integrity
             if not integrity.needs_scrub:  # an unfinished verification must reach its end
-                integrity.mark_all_unverified()
+                integrity.mark_all_unchecked()
                 integrity.is_in_doubt = False
                 self._queue(partition)
 
     def _look_at(self, partition: LocalReplica) -> None:
         integrity = partition.log.integrity
         integrity.age()
-        is_ill = bool(integrity.damaged or partition.health)
+        is_ill = self._needs_repair(partition) or bool(partition.health)
         if is_ill and self._is_usable(partition):
             self._replicas.report_health(partition, self._health(partition), self._clock.monotonic())
         self._queue(partition)
@@ -237,7 +231,7 @@ class LogScrubber(Part):
         self._has_unverified.set()
 
     def _health(self, partition: LocalReplica) -> int:
-        if not partition.log.integrity.damaged:
+        if not (partition.log.integrity.damaged or partition.log.is_barred):
             return ReplicaHealth.INTACT
         has_failed = self._refusals.get(partition.key, 0) >= ATTEMPTS_BEFORE_NEW_COPY
         return ReplicaHealth.BEYOND_REPAIR if has_failed else ReplicaHealth.DAMAGED
@@ -258,7 +252,7 @@ class LogScrubber(Part):
     async def _verify_next(self, waiting: OrderedDict[LocalReplica, None]) -> None:
         partition = next(iter(waiting))
         if self._is_usable(partition):
-            await self._spread(partition, partition.log.integrity.scrub(_CHUNK))
+            await self._spread(partition, partition.log.integrity.scrub(CHUNK))
         waiting.pop(partition, None)
         self._queue(partition)
 
@@ -276,37 +270,61 @@ class LogScrubber(Part):
 
     # Repairs.
 
+    def _needs_repair(self, partition: LocalReplica) -> bool:
+        log = partition.log
+        return bool(log.integrity.damaged) or log.is_barred or partition in self._replicas.barred_winners
+
+    async def give_up(self, partition: LocalReplica, offsets: range) -> None:
+        """Replace what no replica has of these damaged offsets by empty batches.
+
+        Raises KafkaError if some of the offsets are still damaged, StorageError.
+        """
+        async with self._repairing:
+            with contextlib.suppress(RepairAborted, FileNotFoundError, StorageFullError):
+                await self._repairs.repair(partition, offsets)
+        left = partition.log.integrity.next_damage(max(offsets.start, partition.log.local_start_offset))
+        if left is not None and left.start < offsets.stop:
+            raise KafkaError(
+                ErrorCode.KAFKA_STORAGE_ERROR, f"offset {left.start} is still damaged; try again"
+            )
+        self._events.warning("log.discarded", **name_of(partition), offset=offsets.start, end=offsets.stop)
+        self._note_repair(partition)
+
     async def _repair(self, partition: LocalReplica) -> None:
         """Try every other replica. Raises StorageError."""
         self._report_damage(partition)
-        self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
-        sources = dict(self._sources(partition))
-        segment = min(partition.log.integrity.damaged, default=-1)  # a repair takes the first damaged segment
+        # Clients wait for an elected replica, and its sources may be about to start.
+        is_awaited = partition in self._replicas.barred_winners
+        self._retry_at[partition.key] = self._clock.monotonic() + (
+            POLL_INTERVAL if is_awaited else RETRY_AFTER
+        )
         try:
-            source = await self._repair_from(partition, sources)
+            has_progressed = await self._repairs.repair(partition)
         except RepairTooLarge as reason:
-            self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
+            self._events.warning("log.unrepairable", **name_of(partition), reason=str(reason))
             self._refusals[partition.key] = ATTEMPTS_BEFORE_NEW_COPY
             self._retry_at[partition.key] = self._clock.monotonic() + RETRY_TOO_LARGE_AFTER
             return
-        except KafkaError as reason:  # the log has an unreadable marker
-            self._events.warning("log.unrepairable", **_name(partition), reason=str(reason))
-            source = None
+        except KafkaError as reason:  # a source has an unreadable marker
+            self._events.warning("log.unrepairable", **name_of(partition), reason=str(reason))
+            has_progressed = False
         except (RepairAborted, FileNotFoundError):
             return
         except StorageFullError:
             if partition.log.failed is not None:
                 raise
             return
-        if source is None:
-            partition.log.integrity.retry_failed_reads()
-            if sources:
-                self._back_off(partition)
-            return
+        if has_progressed:
+            self._note_repair(partition)
+        elif not is_awaited and self._repairs.sources(partition):
+            self._back_off(partition)
+
+    def _note_repair(self, partition: LocalReplica) -> None:
         self._retry_at.pop(partition.key, None)
         self._refusals.pop(partition.key, None)
-        self._events.warning("log.repaired", **_name(partition), segment=segment, source=source)
-        self._on_repaired(partition)
+        if self._is_usable(partition):
+            self._replicas.report_health(partition, self._health(partition), self._clock.monotonic())
+            self._on_repaired(partition)
 
     def _back_off(self, partition: LocalReplica) -> None:
         count = self._refusals[partition.key] = min(self._refusals.get(partition.key, 0) + 1, 16)
@@ -320,89 +338,5 @@ class LogScrubber(Part):
                 self._reported.add((partition.key, base_offset))
                 end = partition.log.view.segment_at(base_offset).next_offset
                 self._events.error(
-                    "log.damaged", **_name(partition), segment=base_offset, offset=offset, segment_end=end
+                    "log.damaged", **name_of(partition), segment=base_offset, offset=offset, segment_end=end
                 )
-
-    def _sources(self, partition: LocalReplica) -> Iterator[tuple[int, Peer]]:
-        """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
-        topic = self._metadata.image.topics.find(partition.topic)
-        if topic is None or partition.index >= len(topic.partitions):
-            return
-        image = topic.partitions[partition.index]
-        order = sorted(image.replicas, key=lambda each: (each != image.leader, each not in image.isr))
-        for broker_id in order:
-            peer = self._peer_of(broker_id)
-            if peer is not None and not peer.is_down:
-                yield broker_id, peer
-
-    async def _repair_from(self, partition: LocalReplica, sources: Mapping[int, Peer]) -> int | None:
-        """Repair one segment. Returns the first source that has helped; None if a batch has no source.
-
-        Raises RepairAborted, StorageError.
-        """
-        for first in sources:
-            await self._spread(partition, partition.log.prepare_repair())
-            self._check_exists(partition)
-            with partition.log.repairing(partition.high_watermark, _CHUNK) as work:
-                await self._take_steps(partition, work, work.copy())
-                asked: dict[int, Peer | None] = {first: sources[first]}
-                if work.may_change_source:
-                    asked = {**sources, partition.local_id: None}
-                if (source := await self._copy_rest(partition, work, asked)) is not None:
-                    await self._take_steps(partition, work, work.finish())
-                    return source
-                if work.may_change_source:
-                    break
-        return None
-
-    async def _copy_rest(
-        self, partition: LocalReplica, work: Repair, sources: Mapping[int, Peer | None]
-    ) -> int | None:
-        """Ask the sources in turn, each until it refuses, and end when all have refused the same batch.
-
-        The local replica has no peer. Returns and raises as `_repair_from` does.
-        """
-        turns, refusals, first = deque(sources), 0, None
-        while work.next_offset < work.up_to:
-            source = turns[0]
-            try:
-                await self._copy_next(partition, work, sources[source])
-            except (KafkaError, PeerError) as reason:
-                if sources[source] is not None:
-                    name = _name(partition)
-                    self._events.info("log.copy_refused", **name, source=source, reason=str(reason))
-                if (refusals := refusals + 1) == len(turns):
-                    return None
-                turns.rotate(-1)
-            else:
-                refusals, first = 0, source if first is None else first
-        return turns[0] if first is None else first
-
-    async def _copy_next(self, partition: LocalReplica, work: Repair, peer: Peer | None) -> None:
-        request = CopyRequest(*partition.key, work.next_offset, work.up_to)
-
-        def read_here() -> tuple[LogSlice, CopyReply] | Load:
-            self._check(partition, work)
-            return partition.log.loads.attempt(request, partial(read_copy, partition, request))
-
-        if peer is None:
-            found, reply = await when_at_hand(read_here)
-            steps = work.add(found.bytes(), *reply)
-        else:
-            result = await peer.call(COPY, list(request), timeout=_COPY_TIMEOUT)
-            steps = work.add(result.payload, *CopyReply.from_wire(result.value))
-        await self._take_steps(partition, work, steps)
-
-    def _check(self, partition: LocalReplica, work: Repair) -> None:
-        work.check()
-        self._check_exists(partition)
-
-    async def _take_steps(self, partition: LocalReplica, work: Repair, steps: Iterable[LogStep]) -> None:
-        check = partial(self._check, partition, work)
-        check()
-        # No throttle, because consumers may be waiting.
-        await spread(steps, self._clock, check=check)
-
-
-def _name(partition: LocalReplica) -> dict[str, Any]:
-    return {"topic": partition.topic, "partition": partition.index}

@@ -27,6 +27,7 @@ from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.log_waits import until_ready
 from logstore.busy import Busy
 from logstore.disk.dirty_pages import DirtyPages
+from logstore.disk.files import LOG
 from logstore.disk.storage import StorageError, Syncable
 from logstore.segments.segment_files import FileSync
 from replication.fetches.fetcher import ReplicaFetcher
@@ -38,7 +39,9 @@ T = TypeVar("T")
 LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 LOGS_FOR_VOLUME_SYNC = 64
-"""From this many unsynced logs in a directory on, a stopping broker syncs the whole volume at once."""
+"""From this many unsynced logs in a directory on, one sync of the whole volume serves them together."""
+LOGS_PER_VOLUME_SYNC = 512
+"""The most logs that share such a sync while the broker serves clients."""
 WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
@@ -93,6 +96,21 @@ class LogSyncs:
             for first in range(0, len(logs), LOGS_PER_SYNC):
                 async with self._lanes[lane]:
                     await self._sync_by_directory(logs[first : first + LOGS_PER_SYNC])
+
+    async def sync_many(self, partitions: Iterable[LocalReplica]) -> None:
+        """As `sync`. Many logs that no acknowledgement waits for share the syncs of their volume."""
+        by_lane: dict[SyncLane, list[LocalReplica]] = defaultdict(list)
+        for each in partitions:
+            by_lane[lane_of(each)].append(each)
+        for lane, logs in by_lane.items():
+            if lane.is_awaited or len(logs) < LOGS_FOR_VOLUME_SYNC:
+                await self.sync(logs)
+                continue
+            for first in range(0, len(logs), LOGS_PER_VOLUME_SYNC):
+                async with self._lanes[lane]:
+                    await self._sync_by_directory(
+                        logs[first : first + LOGS_PER_VOLUME_SYNC], volume=lane.path
+                    )
 
     async def sync_for_stop(self) -> None:
         """Sync every changed log, and leave none busy. No other sync may run. Raises StorageError."""
@@ -202,6 +220,10 @@ class LogSyncs:
 
     def _sync_volume(self, path: str, files: Sequence[Syncable], work: DiskWork) -> None:
         """Sync the files one by one only if the volume's sync has missed any. Runs in a thread."""
+        for file in files:
+            if isinstance(file, FileSync) and file.path.endswith(LOG):  # a long sync would look like a stall
+                for _ in file.write_back_steps():
+                    work.progressed()
         covers = self._directories.sync_volume(path)
         if covers is None or not all(file.is_covered(covers) for file in files if isinstance(file, FileSync)):
             _sync_all(files, work)

@@ -1,4 +1,4 @@
-"""Remembers the logs that recovery has shortened, until the controllers know of them.
+"""Remembers the logs that recovery has shortened or barred, until the controllers know of them.
 
 Recovery removes the evidence of the damage, and the process may end before its first heartbeat. An empty file
 in the log's directory therefore marks the log until the broker is unfenced.
@@ -30,10 +30,15 @@ class ShortenedLogs:
 
     def mark(self, log: Log, recovery_point: int) -> None:
         """Mark a log that has just lost records. This waits for the disk: call it in a thread."""
-        if self._is_starting and _has_lost_records(log, recovery_point):
+        if _has_lost_records(log, recovery_point):
+            self.mark_directory(log.directory)
+
+    def mark_directory(self, directory: str) -> None:
+        """As `mark`, for a log that is about to lose records."""
+        if self._is_starting:
             with contextlib.suppress(StorageFullError):  # a broker with a full disk must start
-                self._storage.open(f"{log.directory}/{_MARK}", create=True).close()
-                self._storage.sync_directory(log.directory)
+                self._storage.open(f"{directory}/{_MARK}", create=True).close()
+                self._storage.sync_directory(directory)
 
     def note(self, topic_id: UUID, index: int, log: Log, recovery_point: int) -> None:
         """Note an opened log if this process or an earlier process has shortened the log."""
@@ -64,4 +69,5 @@ class ShortenedLogs:
 
 
 def _has_lost_records(log: Log, recovery_point: int) -> bool:
-    return log.recovered is not None or log.end_offset < recovery_point
+    lacks_end = any(each.end == log.end_offset for each in log.integrity.ranges)
+    return log.recovered is not None or log.end_offset < recovery_point or log.is_barred or lacks_end

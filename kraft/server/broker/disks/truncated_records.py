@@ -1,18 +1,20 @@
-"""Keeps a copy of the committed records that a truncation removes, until an operator or an erasure ends it.
+"""Keeps a copy of the records that a truncation or a recovery removes, if they may be committed.
 
 The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment file. The directory has no
-file with a topic id, so no release takes it for a replica's log.
+file with a topic id, so no release takes it for a replica's log. An operator or an erasure ends the copy.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from itertools import count
 from typing import Final
 from uuid import UUID
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
+from kafkawire.records import headers
 from kraft.process.events import Events
 from kraft.server.broker.disks.log_names import deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.reserve import DiskReserve
@@ -23,6 +25,7 @@ from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import DirectoryNames, Storage, StorageFullError, Syncable
 from logstore.log import Log
 from logstore.segments.segment_files import FileSync
+from logstore.segments.walk import Batch
 from replication.mirrors.rules import due_truncation
 from replication.partition import LocalReplica
 
@@ -32,6 +35,9 @@ MAX_BYTES: Final = 1 << 30
 MAX_COPIES: Final = 1000
 """The limits of one log directory. Earlier copies never give way."""
 _CHUNK: Final = 1 << 20
+
+_Records = Iterator[tuple[Buffer, int]]
+"""Batches, each with its end offset."""
 
 
 class TruncatedRecords:
@@ -45,47 +51,58 @@ class TruncatedRecords:
 
     def keep(self, replica: LocalReplica, offset: int) -> None:
         """Queue a copy of a log's records from `offset` on, as far as they fit. Raises StorageError."""
-        replica.log.changes.submit(self._keep(replica, offset), ChangeKind.BARRIER)
+        replica.log.changes.submit(self._keeping(replica, offset), ChangeKind.BARRIER)
 
-    def _keep(self, replica: LocalReplica, offset: int) -> Change:
-        offset = max(offset, replica.log.local_start_offset)
-        log, kept_to, directory = replica.log, offset, ""
-        sizes = [
-            each.size for each in self._census.within(parent_of(log.directory)) if each.is_truncated_copy
-        ]
+    def _keeping(self, replica: LocalReplica, offset: int) -> Change:
+        log = replica.log
+        offsets = range(max(offset, log.local_start_offset), log.end_offset)
+        rest, topic_id = _intact_records(log, offsets.start), UUID(bytes=replica.key[0])
+        yield from self._keep(log.directory, topic_id, offsets, rest, is_ordered=_is_ordered(replica))
+
+    def keep_recovered(self, directory: str, topic_id: UUID, offsets: range, rest: Iterator[Batch]) -> None:
+        """Copy the batches that a recovery is about to cut, in its thread. Raises StorageError."""
+        for job in self._keep(directory, topic_id, offsets, ((each.data, each.end) for each in rest)):
+            job.sync()
+
+    def _keep(
+        self, log: str, topic_id: UUID, offsets: range, rest: _Records, *, is_ordered: bool = False
+    ) -> Iterator[Syncable]:
+        kept_to, directory = offsets.start, ""
+        sizes = [each.size for each in self._census.within(parent_of(log)) if each.is_truncated_copy]
         if len(sizes) < MAX_COPIES:
             room = min(MAX_BYTES_PER_COPY, MAX_BYTES - sum(sizes), self._spare_bytes(log))
             with contextlib.suppress(StorageFullError):
-                directory, kept_to = yield from self._write(replica, offset, room)
+                directory, kept_to = yield from self._write(log, topic_id, kept_to, rest, room, is_ordered)
+        topic, _, partition = log.rpartition("/")[2].rpartition("-")
         self._events.warning(
             "log.records_cut",
-            topic=replica.topic,
-            partition=replica.index,
-            offset=offset,
-            end=log.end_offset,
+            topic=topic,
+            partition=int(partition),
+            offset=offsets.start,
+            end=max(offsets.stop, kept_to),
             kept_to=kept_to,
             directory=directory,
         )
 
-    def _spare_bytes(self, log: Log) -> int:
+    def _spare_bytes(self, log: str) -> int:
         """The copies leave the disk twice its reserve."""
-        _, usable = self._storage.space(parent_of(log.directory))
-        return MAX_BYTES if usable < 0 else usable - 2 * self._reserve.volume_of(log.directory).reserve
+        _, usable = self._storage.space(parent_of(log))
+        return MAX_BYTES if usable < 0 else usable - 2 * self._reserve.volume_of(log).reserve
 
     def _write(
-        self, replica: LocalReplica, offset: int, room: int
+        self, log: str, topic_id: UUID, offset: int, rest: _Records, room: int, is_ordered: bool
     ) -> Generator[Syncable, None, tuple[str, int]]:
         """Returns the copy's directory and end offset. A start removes an unfinished copy."""
-        storage, parent = self._storage, parent_of(replica.log.directory)
-        stem = stem_of(parent, f"{replica.topic}-{replica.index}", UUID(bytes=replica.key[0]))
+        storage, parent = self._storage, parent_of(log)
+        stem = stem_of(parent, log.rpartition("/")[2], topic_id)
         names = (f"{stem}{f'.{number}' if number else ''}{TRUNCATED}{STRAY}" for number in count())
         directory = next(name for name in names if not storage.exists(name))
         unfinished = deleted_name(storage, stem + TRUNCATED)
         try:
             storage.make_directory(unfinished)
-            if _is_ordered(replica):
+            if is_ordered:
                 storage.open(f"{unfinished}/{ORDERED}", create=True).close()
-            kept_to = self._copy(replica.log, offset, room, path_of(unfinished, offset, LOG))
+            kept_to = self._copy(rest, offset, room, path_of(unfinished, offset, LOG))
             yield FileSync(storage, path_of(unfinished, offset, LOG))
             yield DirectoryNames(storage, unfinished)
             storage.rename(unfinished, directory)
@@ -95,17 +112,33 @@ class TruncatedRecords:
         yield DirectoryNames(storage, parent)
         return directory, kept_to
 
-    def _copy(self, log: Log, offset: int, room: int, path: str) -> int:
+    def _copy(self, rest: _Records, offset: int, room: int, path: str) -> int:
         size = 0
-        file = self._storage.open(path, create=True)
-        with contextlib.closing(file), contextlib.suppress(KafkaError):  # the copy ends at a damaged batch
-            while size < room:
-                batches = log.read(offset, min(_CHUNK, room - size), up_to=log.end_offset)
-                if not 0 < batches.size <= room - size:
+        with contextlib.closing(self._storage.open(path, create=True)) as file:
+            for batches, end in rest:
+                if len(batches) > room - size:
                     break
-                file.write_at(size, batches.verified())
-                size, offset = size + batches.size, batches.next_offset
+                file.write_at(size, batches)
+                size, offset = size + len(batches), end
         return offset
+
+
+def _intact_records(log: Log, offset: int) -> _Records:
+    """The copy passes over located damage, and ends at any other."""
+    while offset < log.end_offset:
+        try:
+            batches = log.read(offset, _CHUNK, up_to=log.end_offset)
+            if not batches.size:
+                return
+            data = batches.verified()
+        except KafkaError:
+            damage = log.integrity.next_damage(offset)
+            if damage is None or not damage.is_located:
+                return
+            offset = damage.end
+        else:
+            yield from ((data[at : at + header.size], header.next_offset) for at, header in headers(data))
+            offset = batches.next_offset
 
 
 def _is_ordered(replica: LocalReplica) -> bool:

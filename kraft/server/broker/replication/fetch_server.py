@@ -10,7 +10,7 @@ from typing import Any
 from kraft.process.clock import Clock
 from kraft.server.broker.part import Part
 from kraft.server.broker.replication.fetch_streams import STREAM, StreamSender
-from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, EPOCHS
+from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
@@ -26,9 +26,11 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.fetches.fetch_messages import decode_as
 from replication.fetches.sessions import ReplicaSessions
 from replication.fetches.streams import ReplyStream
-from replication.recovered_epochs import ComparedRange, leader_epochs
 from replication.replicas import Replicas
 from replication.reused_epochs import ComparedBatch, leader_checksum
+
+EPOCHS = "replica.epochs"
+"""A call without which a follower of 0.20.0 does not fetch after a crash."""
 
 
 class FetchServer(Part):
@@ -109,10 +111,9 @@ class FetchServer(Part):
             raise
         return CallResult(found)
 
-    async def epochs(self, _link: Link, value: Any) -> CallResult:
-        """Handle `EPOCHS`. Raises KafkaError for a malformed request."""
-        ranges = in_turns(decode_as(value, list[ComparedRange]), self._clock, WorkClass.REPLICATION)
-        return CallResult([leader_epochs(self._replicas.by_key(asked[:2]), asked) async for asked in ranges])
+    def epochs(self, _link: Link, value: Any) -> CallResult:
+        """Handle `EPOCHS`: no range gets any epochs. Raises KafkaError for a malformed request."""
+        return CallResult([[] for _ in decode_as(value, list[Any])])
 
     def _checksum(self, batch: ComparedBatch) -> int | EpochEnd | Load:
         leader = self._replicas.up_to_date((batch.topic_id, batch.partition))

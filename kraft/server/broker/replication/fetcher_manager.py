@@ -23,13 +23,10 @@ from kraft.server.transport.before_0_5 import CallFetcher
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError, PeerTimeout
 from logstore.disk.storage import StorageError
-from logstore.epochs import EpochStart
 from logstore.log import EpochEnd
 from replication.fetches.fetch_messages import ReplicaFetch, StreamFetch, decode_as
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import RESTING_WAIT
-from replication.partition import LocalReplica
-from replication.recovered_epochs import range_to_compare, take_epochs
 from replication.reused_epochs import (
     NO_CHECKSUM,
     batch_to_compare,
@@ -39,8 +36,6 @@ from replication.reused_epochs import (
 
 CHECKSUMS = "replica.checksums"
 """The call by which a follower compares its logs with the leader's; see `replication.reused_epochs`."""
-EPOCHS = "replica.epochs"
-"""The same for the leader epochs of recovered logs; see `replication.recovered_epochs`."""
 
 ERROR_BACKOFF = 1.0
 """Seconds to back off after an unexpected exception."""
@@ -171,7 +166,6 @@ class ReplicaFetcherManager(Part):
     async def _compare_logs(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
         """Compare the logs of an earlier process with the leader's, and truncate logs that differ."""
         asked = [(replica, batch_to_compare(replica)) for replica in fetcher.uncompared]
-        epochs = await self._leader_epochs(fetcher, peer)
         try:
             reply = await peer.call(CHECKSUMS, [batch for _, batch in asked], timeout=self._settings.timeout)
             checksums = decode_as(reply.value, list[int | EpochEnd])
@@ -192,14 +186,3 @@ class ReplicaFetcherManager(Part):
                 self._events.warning(
                     "log.epoch_reused", topic=replica.topic, partition=replica.index, epoch=batch.epoch
                 )
-            if still_follows() and take_epochs(replica, epochs.get(replica, [])):
-                self._events.warning("log.epoch_corrected", topic=replica.topic, partition=replica.index)
-
-    async def _leader_epochs(
-        self, fetcher: ReplicaFetcher, peer: Peer
-    ) -> dict[LocalReplica, list[EpochStart]]:
-        asked = {replica: wanted for replica in fetcher.uncompared if (wanted := range_to_compare(replica))}
-        if not asked:
-            return {}
-        reply = await peer.call(EPOCHS, list(asked.values()), timeout=self._settings.timeout)
-        return dict(zip(asked, decode_as(reply.value, list[list[EpochStart]]), strict=True))

@@ -14,9 +14,8 @@ from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 from logstore.disk.storage import StorageError
-from logstore.segments.aborted import AbortedTransaction
+from logstore.log import Log
 from logstore.segments.loads import Load
-from logstore.segments.slices import LogSlice
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
@@ -42,29 +41,23 @@ class CopyRequest(NamedTuple):
 
 
 class CopyReply(NamedTuple):
-    """Accompanies the batches: the next offset, and the aborted transactions whose markers they contain."""
+    """Accompanies the batches. Only releases up to 0.20.0 read the aborted transactions in the reply."""
 
     next_offset: int
-    aborted: list[AbortedTransaction]
+    is_deleted: bool = False
+    """Whether the batches before `next_offset` are below the log start. Sent from level 17 on."""
 
     @classmethod
     def from_wire(cls, value: Any) -> CopyReply:
         """Parse the reply; raises KafkaError CORRUPT_MESSAGE if `value` is malformed."""
         match value:
-            case [int(next_offset), [*aborted]]:
-                return cls(next_offset, [_transaction(fields) for fields in aborted])
+            case [int(next_offset), list() | True as rest]:
+                return cls(next_offset, rest is True)
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
 
 
-def _transaction(value: Any) -> AbortedTransaction:
-    match value:
-        case [int(), int(), int(), int()]:
-            return AbortedTransaction(*value)
-    raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
-
-
 class CopyServer(Part):
-    """Serves committed batches of local replicas, as leader or follower."""
+    """Serves the intact batches of local replicas, in any role."""
 
     def __init__(self, replicas: Replicas, on_storage_failure: Callable[[BaseException], None]) -> None:
         self._replicas = replicas
@@ -77,8 +70,9 @@ class CopyServer(Part):
     def copy(self, _link: Link, value: Any) -> CallResult | Awaitable[CallResult]:
         """Handle `COPY`: return up to 1 MiB and the next offset, which is `up_to` at the end.
 
-        Raises KafkaError: INVALID_REQUEST, UNKNOWN_TOPIC_OR_PARTITION, OFFSET_NOT_AVAILABLE (above the local
-        high watermark), OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE; StorageError.
+        Two errors prove that this replica lacks the first batch: CORRUPT_MESSAGE, and POSITION_OUT_OF_RANGE
+        if its log ends earlier or has another batch there. Also raises KafkaError INVALID_REQUEST,
+        UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE, OFFSET_NOT_AVAILABLE; StorageError.
         """
         attempt = partial(self._attempt, CopyRequest.from_wire(value))
         result = attempt()
@@ -89,34 +83,35 @@ class CopyServer(Part):
         if partition is None:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         try:
-            read = partition.log.loads.attempt(asked, partial(read_copy, partition, asked))
+            return partition.log.loads.attempt(asked, partial(read_copy, partition, asked))
         except StorageError as failure:
             self._on_storage_failure(failure)
             raise
-        if isinstance(read, Load):
-            return read
-        found, reply = read
-        return CallResult([reply.next_offset, [list(transaction) for transaction in reply.aborted]], [found])
 
 
-def read_copy(partition: LocalReplica, asked: CopyRequest) -> tuple[LogSlice, CopyReply]:
+def read_copy(partition: LocalReplica, asked: CopyRequest) -> CallResult:
     """The first intact batches that were asked for. Raises as `CopyServer.copy` does."""
-    if asked.up_to > partition.high_watermark:
-        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
-    integrity = partition.log.integrity
+    log, offset = partition.log, asked.offset
+    if offset >= log.end_offset:
+        raise KafkaError(ErrorCode.POSITION_OUT_OF_RANGE)
+    if offset < log.start_offset and log.config.keeps_entries:
+        return CallResult([log.start_offset, True])
     try:
-        found = partition.log.read(asked.offset, _MAX_BYTES, up_to=asked.up_to)
+        found = log.read(offset, _MAX_BYTES, up_to=min(asked.up_to, log.end_offset))
+        if not found.size:
+            _check_nothing_left(log, asked)
     except KafkaError as error:
-        if error.code is not ErrorCode.CORRUPT_MESSAGE:
-            raise
-        found = integrity.salvage(asked.offset)
-    if not found.size:
-        _check_nothing_left(partition, asked)
+        damage = log.integrity.next_damage(offset)
+        is_certain = damage is not None and damage.is_located and not log.view.has_failed_reads
+        if error.code is ErrorCode.CORRUPT_MESSAGE and not is_certain:
+            raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, str(error)) from error
+        raise
     end = found.next_offset if found.size else asked.up_to
-    return found, CopyReply(end, integrity.aborted(asked.offset, end))
+    aborted = [] if log.config.keeps_entries else log.view.aborts_between(offset, end)
+    return CallResult([end, [list(transaction) for transaction in aborted]], [found])
 
 
-def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:
+def _check_nothing_left(log: Log, asked: CopyRequest) -> None:
     """Check that an empty read means that the range has no more batches.
 
     A read is also empty if a batch begins in the range and ends behind it. The requester takes an empty reply
@@ -124,6 +119,8 @@ def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:
     """
     if asked.offset >= asked.up_to:
         return
-    following = partition.log.read(asked.offset, 1, up_to=partition.high_watermark)
+    following = log.read(asked.offset, 1, up_to=log.end_offset)
     if not following.size or read_header(following.bytes()).base_offset < asked.up_to:
-        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch goes from {asked.offset} past {asked.up_to}")
+        raise KafkaError(
+            ErrorCode.POSITION_OUT_OF_RANGE, f"a batch goes from {asked.offset} past {asked.up_to}"
+        )

@@ -187,7 +187,6 @@ class LogUpload:
         is_stored_state_void = not remote.spans or offset != self._previous.end_offset
         if is_stored_state_void or self.damaged_at is not None:
             states = await self._run(local())
-            states.forget_deleted_gap(max(remote.start_offset, self._view.first_segment_offset))
             if states.incomplete:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch before offset {offset} is damaged")
             return states

@@ -9,56 +9,19 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, LOG_OVERHEAD, MAGIC, read_header
 from logstore.disk.storage import File
 from logstore.segments.scan import scan_valid
-from logstore.segments.segment import Segment
 
 _CHUNK = 1024 * 1024
 _MAGIC_AT = 16
 _MAGIC = bytes((MAGIC,))
 _FRAME = Struct(">qi11xi")
 """Base offset, length and last offset delta."""
-MAX_SEARCHED_BYTES = 4 << 20
-MAX_CANDIDATES = 8
-MAX_RUN = 1024
-"""Limits of `find_anchored_batch`, which runs on the event loop."""
-
-
-def find_anchored_batch(segment: Segment, offset: int) -> int | None:
-    """The position of the batch that begins at `offset`, or None. The caller verifies the checksum.
-
-    A checksum does not cover the offset, and a record's value may hold a whole batch. So bytes that look like
-    the batch prove nothing. A run of adjoining batches must connect them with an *anchor*, whose position and
-    offset are known: an index entry, or an end of the segment. Raises StorageError, KafkaError.
-    """
-    file, index = segment.file, segment.indexes.offsets
-    before, after = index.floor(offset), index.after(offset)
-    # Walk forwards from the anchor before the batch. That fails if the damage lies in between.
-    for position, _, base_offset, next_offset in _run_from(file, before.position):
-        anchor = next_offset if position else base_offset
-        if position == before.position and anchor != before.last_offset + 1:
-            break
-        if base_offset == offset:
-            return position
-        if next_offset > offset:
-            break
-    # Search the bytes for the offset, and walk from each candidate to the anchor behind the batch.
-    last = segment.size if after is None else after.position
-    data = file.read_at(before.position, min(last - before.position + _FRAME.size, MAX_SEARCHED_BYTES))
-    at = len(data)
-    for _ in range(MAX_CANDIDATES):
-        if (at := data.rfind(offset.to_bytes(8), 0, at + 7)) < 0:
-            break
-        for position, end, _, next_offset in _run_from(file, before.position + at):
-            ends_segment = (next_offset, end) == (segment.next_offset, segment.size)
-            meets_index_entry = (next_offset - 1, position) == after
-            if ends_segment or meets_index_entry:
-                return before.position + at
-    return None
+_MAX_RUN = 1024
 
 
 def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
     """Start, end, base offset and next offset of each batch, while the batches adjoin."""
     expected = None
-    for _ in range(MAX_RUN):
+    for _ in range(_MAX_RUN):
         if len(frame := file.read_at(position, _FRAME.size)) < _FRAME.size:
             return
         base_offset, length, delta = _FRAME.unpack(frame)

@@ -1,0 +1,180 @@
+"""Fetches what the repair of a log wants from the other replicas, and decides the end of a torn log.
+
+`logstore.recovery.repair` judges each batch, and `replica_copies` is the other end of the calls.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from kafkawire.aliases import Buffer
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import read_header
+from kraft.process.clock import Clock
+from kraft.process.events import Events
+from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest
+from kraft.server.stepping.log_waits import until_ready
+from kraft.server.stepping.spread import spread
+from kraft.server.transport.client.client import Peer
+from kraft.server.transport.errors import PeerError
+from logstore.recovery.repair import NOTHING, RepairAborted, RepairSteps, Wanted
+from logstore.steps import LogStep
+from replication.partition import LocalReplica
+from replication.replicas import Replicas
+
+CHUNK: Final = 512 * 1024
+_COPY_TIMEOUT: Final = 10.0
+_LACKS_BATCH: Final = (ErrorCode.POSITION_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
+_DAMAGED: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_NOT_AVAILABLE)
+
+
+class _Copy(NamedTuple):
+    reply: CopyReply
+    records: Buffer
+
+
+class LogRepairs:
+    """Makes one attempt at a log's repair at a time."""
+
+    def __init__(
+        self, replicas: Replicas, metadata: MetadataCache, peer_of: Callable[[int], Peer | None], clock: Clock
+    ) -> None:
+        self._replicas = replicas
+        self._metadata = metadata
+        self._peer_of = peer_of
+        self._clock = clock
+        self._events = Events("log")
+
+    def sources(self, partition: LocalReplica) -> dict[int, Peer]:
+        """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
+        image = self._metadata.image.topics.partition(partition.topic, partition.index)
+        if image is None:
+            return {}
+        order = sorted(image.replicas, key=lambda each: (each != image.leader, each not in image.isr))
+        peers = ((broker_id, self._peer_of(broker_id)) for broker_id in order)
+        return {broker_id: peer for broker_id, peer in peers if peer is not None and not peer.is_down}
+
+    async def repair(self, partition: LocalReplica, given_up: range = NOTHING) -> bool:
+        """Repair what can be repaired, and return whether anything was.
+
+        Raises RepairAborted, KafkaError, StorageError, FileNotFoundError.
+        """
+        log, was_barred, has_progressed = partition.log, partition.log.is_barred, False
+        for base_offset in log.integrity.damaged:
+            steps = log.repair_segment(base_offset, CHUNK, given_up)
+            has_progressed |= await self._run(partition, steps, self.sources(partition), base_offset)
+        if log.view.is_compacted:
+            for source, peer in self.sources(partition).items():
+                if log.integrity.ranges and not has_progressed:
+                    steps, first = log.replace_compacted(CHUNK), min(log.integrity.damaged)
+                    has_progressed = await self._run(partition, steps, {source: peer}, first)
+        if not has_progressed:
+            has_progressed = await self._end_torn_log(partition)
+        await spread(log.lift_bar(), self._clock, check=partial(self._check_exists, partition))
+        self._replicas.resume_unbarred(partition)
+        return has_progressed or (was_barred and not log.is_barred)
+
+    def _check_exists(self, partition: LocalReplica) -> None:
+        if self._replicas.by_key(partition.key) is not partition:
+            raise RepairAborted("the replica has left")
+
+    async def _run(
+        self, partition: LocalReplica, steps: RepairSteps[bool], sources: dict[int, Peer], segment: int
+    ) -> bool:
+        """Take the steps of a repair, without a throttle: consumers may be waiting."""
+        stop: list[Wanted | bool] = []
+
+        def until_stop() -> Iterator[LogStep]:
+            try:
+                while not isinstance(step := next(steps), Wanted):
+                    yield step
+                stop.append(step)
+            except StopIteration as end:
+                stop.append(end.value)
+
+        first_source: int | None = None
+        with contextlib.closing(steps):
+            while True:
+                self._check_exists(partition)
+                await spread(until_stop(), self._clock, check=partial(self._check_exists, partition))
+                if not isinstance(outcome := stop.pop(), Wanted):
+                    break
+                source = await self._answer(partition, outcome, sources)
+                first_source = source if first_source is None else first_source
+        if outcome:
+            source = partition.local_id if first_source is None else first_source
+            self._events.warning("log.repaired", **name_of(partition), segment=segment, source=source)
+        return outcome
+
+    async def _answer(self, partition: LocalReplica, wanted: Wanted, sources: dict[int, Peer]) -> int | None:
+        """Ask the sources in turn, and return the one that has helped.
+
+        A source that fails for another reason than damage leaves `sources`, or each lost batch would ask it.
+        """
+        for source, peer in tuple(sources.items()):
+            try:
+                if wanted.proof is None or await _has_batch(partition, peer, *wanted.proof):
+                    reply, records = await _copy(partition, peer, wanted.offset, wanted.up_to)
+                    if not reply.is_deleted and wanted.offer(records):
+                        return source
+                reason = "it has no batch that fits"
+            except (KafkaError, PeerError) as error:
+                reason = str(error)
+                if not isinstance(error, KafkaError) or error.code not in _DAMAGED:
+                    del sources[source]
+            self._events.info("log.copy_refused", **name_of(partition), source=source, reason=reason)
+        return None
+
+    async def _end_torn_log(self, partition: LocalReplica) -> bool:
+        """Cut an elected, torn log at its first hole, if every other replica is known to lack that batch.
+
+        A replica that does not answer may have lost the election to this log's claim, with committed records
+        that only it has intact. So the log waits, unless the topic allows unclean elections.
+        """
+        log, image = partition.log, self._replicas.barred_winners.get(partition)
+        if image is None or (offset := log.torn_at) is None:
+            return False
+        sources, deleted_to = self.sources(partition), 0
+        may_wait = not partition.settings.elects_uncleanly
+        if may_wait and len(sources) < len(image.replicas) - 1:
+            return False
+        for peer in sources.values():
+            try:
+                reply, records = await _copy(partition, peer, offset, log.end_offset)
+                if reply.is_deleted:
+                    deleted_to = max(deleted_to, min(reply.next_offset, log.end_offset))
+                elif not records or read_header(records).partition_leader_epoch == log.epoch_at(offset):
+                    return False
+            except (KafkaError, PeerError) as error:
+                is_known_to_lack = isinstance(error, KafkaError) and error.code in _LACKS_BATCH
+                if may_wait and not is_known_to_lack:
+                    return False
+        while self._replicas.barred_winners.get(partition) is image and log.torn_at == offset:
+            if deleted_to:
+                partition.delete_before(deleted_to)
+            busy = log.busy() if deleted_to else partition.cut_at_hole(offset)
+            if busy is not None:
+                await until_ready(busy)
+            if deleted_to or busy is None:
+                log.integrity.refresh()
+                return True
+        return False
+
+
+async def _copy(partition: LocalReplica, peer: Peer, offset: int, up_to: int) -> _Copy:
+    result = await peer.call(COPY, list(CopyRequest(*partition.key, offset, up_to)), timeout=_COPY_TIMEOUT)
+    return _Copy(CopyReply.from_wire(result.value), result.payload)
+
+
+async def _has_batch(partition: LocalReplica, peer: Peer, offset: int, epoch: int) -> bool:
+    _, records = await _copy(partition, peer, offset, partition.log.end_offset)
+    return bool(records) and read_header(records).partition_leader_epoch == epoch
+
+
+def name_of(partition: LocalReplica) -> dict[str, Any]:
+    """The fields of an event that name a partition."""
+    return {"topic": partition.topic, "partition": partition.index}

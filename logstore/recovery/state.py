@@ -1,0 +1,130 @@
+"""Derives a log's leader epochs, producers and aborted transactions from the headers of its batches.
+
+A hole hides headers. The result then says so, and bars the log (see `Log.is_barred`).
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+
+from logstore.disk.storage import StorageFullError
+from logstore.epochs import EpochCache
+from logstore.producers.expiry import ProducerExpiry
+from logstore.producers.producers import ProducerStates
+from logstore.producers.replay import load_producers, replay_range
+from logstore.producers.snapshots import SnapshotFiles
+from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.damage import Damage
+from logstore.segments.segment import Segment
+from logstore.segments.walk import Found, LogFacts, Source, walk
+from logstore.steps import LogStep, LogSteps
+
+_CHUNK = 256 * 1024
+
+
+class EpochsOfBatches:
+    """Extends `epochs` by the findings of a walk, which begins at `offset`.
+
+    An epoch may begin in a gap or in a hole, where only the checkpoint, `facts.epochs`, knows its start.
+    """
+
+    def __init__(self, epochs: EpochCache, facts: LogFacts, offset: int) -> None:
+        self.epochs = epochs
+        self._facts = facts
+        self._end = offset
+        self._follows_hole = False
+
+    def is_unexplained(self, offset: int, epoch: int) -> bool:
+        """Whether a batch begins an epoch that the checkpoint lacks."""
+        return epoch > self.epochs.latest and self._facts.epochs.epoch_at(offset) != epoch
+
+    def note(self, found: Found) -> None:
+        """Take the next finding."""
+        if isinstance(found, Damage):
+            self._take_known(min(found.end, self._facts.known_to))
+            self._follows_hole = found.end > self._facts.start_offset
+        else:
+            epoch = found.header.partition_leader_epoch
+            if epoch > self.epochs.latest and not self.is_unexplained(found.start, epoch):
+                self._take_known(found.start + 1)
+            if epoch > self.epochs.latest:
+                self.epochs.assign(epoch, self._end)
+                self.epochs.is_guessed |= self._follows_hole
+            self._follows_hole = False
+        self._end = found.end
+
+    def _take_known(self, end: int) -> None:
+        known = self._facts.epochs
+        for epoch, start in known.starts_within(self._end, end, len(known.entries)):
+            if epoch > self.epochs.latest:
+                self.epochs.assign(epoch, start)
+
+    def read(self, segments: Iterable[Segment]) -> LogSteps[None]:
+        """Take all findings in these segments. Raises StorageError."""
+        for segment in segments:
+            for found in walk(segment, self._facts, Source.CACHE, chunk=_CHUNK, headers_only=True):
+                if not isinstance(found, tuple):
+                    yield found
+                    continue
+                self.note(found)
+                if isinstance(found, Damage):
+                    segment.file.report_damage()
+                yield None
+
+
+class ProducerReplay:
+    """Replays segments, and adds what their transaction indexes and their snapshots lack.
+
+    `until_idle` waits for the log's queued changes, which may be writing the same files.
+    """
+
+    def __init__(
+        self,
+        snapshots: SnapshotFiles,
+        facts: LogFacts,
+        expiry: ProducerExpiry,
+        until_idle: Callable[[], Iterable[LogStep]] = tuple,
+    ) -> None:
+        self._snapshots, self._facts, self._expiry, self.until_idle = snapshots, facts, expiry, until_idle
+        self.states = ProducerStates()
+        self._offset = 0
+
+    def derive(self, segments: Sequence[Segment], end: int) -> LogSteps[ProducerStates]:
+        """The state at `end`. It is incomplete too while a transaction index is lost. Raises StorageError."""
+        for segment in segments:
+            if segment.aborted.is_lost:
+                yield from self._load(segments, segment.base_offset)
+                if (yield from self.go_on(segments, min(end, segment.next_offset))).incomplete:
+                    return self.states
+                segment.aborted.is_lost = False
+                yield from self._save_aborted(segment)
+        yield from self._load(segments, end)
+        return (yield from self.go_on(segments, end))
+
+    def _load(self, segments: Sequence[Segment], offset: int) -> LogSteps[None]:
+        load = partial(load_producers, self._snapshots, segments, offset)
+        self._offset, self.states = (yield from segments[0].at_hand(load)) if segments else load()
+
+    def go_on(self, segments: Sequence[Segment], end: int) -> LogSteps[ProducerStates]:
+        """Replay from the end of the last call to `end`. Raises StorageError."""
+        start, self._offset = self._offset, end
+        for segment in segments:
+            if self.states.incomplete or segment.next_offset <= start or segment.base_offset >= end:
+                continue
+            if segment.base_offset > start:
+                with contextlib.suppress(StorageFullError):  # the next replay then begins earlier
+                    self._snapshots.save(segment.base_offset, self.states)
+            found: list[AbortedTransaction] = []
+            yield from replay_range(
+                self.states, (segment,), self._facts, start, end, self._expiry, found.append
+            )
+            if [each for each in found if segment.aborted.include(each)]:
+                yield from self._save_aborted(segment)
+        return self.states
+
+    def _save_aborted(self, segment: Segment) -> LogSteps[None]:
+        yield from self.until_idle()
+        with contextlib.suppress(StorageFullError):  # the index then has no checksum, and counts as lost
+            segment.file.sync_beside(segment.save_aborted(durable=False))

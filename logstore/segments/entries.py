@@ -1,0 +1,340 @@
+"""The entries beside a segment: a second copy of each batch's header, with a checksum.
+
+Kafka's checksum omits a batch's base offset, length and leader epoch, and says nothing of its partition. A
+batch that disagrees with a valid entry is damaged. An entry also has all that the log's state needs of its
+batch, so the loss of the batch does not touch that state. docs/design/damage.md has the rules.
+
+`<offset>.entries` consists of slots of 74 bytes. The last four bytes of a slot are its CRC-32C, which is
+seeded with the topic id, the partition, the segment's base offset and the slot's number.
+
+    slot 0      the number of slots int64 (-1 after a truncation), the log's recovery point int64
+    the others  the batch's header, the type int8 of its transaction marker (-1 without one), the marker's
+                coordinator epoch int32, and the batch's position uint32
+
+The entries ascend by position. Any of them may be missing or invalid.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
+from struct import Struct
+from typing import Final, NamedTuple, TypeVar
+
+from crc32c import crc32c
+
+from kafkawire.aliases import Buffer
+from kafkawire.batches.header import CONTROL
+from kafkawire.records import (
+    BATCH_OVERHEAD,
+    LOG_OVERHEAD,
+    BatchHeader,
+    ControlRecord,
+    ControlType,
+    read_header,
+)
+from logstore.disk.files import ENTRIES, path_of
+from logstore.disk.storage import File, StorageError
+from logstore.segments.loads import DiskLoad, WouldWait
+from logstore.segments.scan import IDENTITY_BYTES, control_of
+from logstore.segments.segment_files import SegmentFile, SegmentFiles
+
+SLOT: Final = 74
+"""Bytes of an entry."""
+
+_BODY: Final = SLOT - 4
+_FRAME: Final = Struct(">qii6xBi")
+"""A batch's base offset, length, leader epoch, flags and last offset delta."""
+_HEADER: Final = Struct(">qiibIhiqqqhii")
+_MARKER: Final = Struct(">bi")
+_POSITION_AT: Final = BATCH_OVERHEAD + _MARKER.size
+_FIRST_SLOT: Final = Struct(f">qq{_BODY - 16}x")
+_IDENTITY: Final = Struct(f">{IDENTITY_BYTES}s{SLOT - IDENTITY_BYTES}x")
+_NOT_A_MARKER: Final = _MARKER.pack(-1, 0)
+_SLOTS_AT_ONCE: Final = 512
+_KEPT_PLACES: Final = 32
+
+_ReadAt = Callable[[int, int], bytes]
+_Found = TypeVar("_Found")
+
+
+class Entry(NamedTuple):
+    """The batch that was written at `position`."""
+
+    position: int
+    header: BatchHeader
+    control: ControlRecord | None
+
+
+class StoredEntries(NamedTuple):
+    """What the first slot says. In a complete file, no entry behind the last one was lost."""
+
+    is_complete: bool
+    recovery_point: int
+
+
+class _ColdError(Exception):
+    """A piece of the file is not in the page cache."""
+
+
+class Entries:
+    """The entries of one segment: those in its file, and the `unsaved` headers by position."""
+
+    __slots__ = (
+        "_base_offset",
+        "_epoch",
+        "_files",
+        "_next_offset",
+        "_places",
+        "_slots",
+        "_suffix",
+        "unsaved",
+    )
+
+    def __init__(self, files: SegmentFiles, base_offset: int, suffix: str = "") -> None:
+        self._files = files
+        self._base_offset = base_offset
+        self._suffix = suffix
+        self.unsaved: dict[int, bytes] = {}
+        self._next_offset = self._epoch = -1
+        self._slots: int | None = None
+        """The slots in use, once this process has written the file."""
+        self._places: dict[int, int] = {}
+        """The slots at which recent reads have ended, by the position of the next batch."""
+
+    @property
+    def path(self) -> str:
+        return path_of(self._files.directory, self._base_offset, ENTRIES) + self._suffix
+
+    @property
+    def _seed(self) -> int:
+        seed: int = crc32c(self._files.identity + self._base_offset.to_bytes(8))
+        return seed
+
+    # Writing.
+
+    def add(self, position: int, batches: Buffer) -> bool:
+        """Note the batches that are about to be written at `position`.
+
+        Returns False if a batch does not continue its predecessor. The caller must then save the entries
+        before the batches count, because recovery could not tell that batch from a damaged one.
+        """
+        at, size, continues = 0, len(batches), True
+        while at < size:
+            base_offset, length, epoch, flags, delta = _FRAME.unpack_from(batches, at)
+            end = at + LOG_OVERHEAD + length
+            entry = self.unsaved[position + at] = bytes(batches[at : at + BATCH_OVERHEAD])
+            if flags & CONTROL:
+                self.unsaved[position + at] += _marker(control_of(batches, at, read_header(entry)))
+            if base_offset != self._next_offset or epoch != self._epoch:
+                continues, self._epoch = False, epoch
+            self._next_offset, at = base_offset + delta + 1, end
+        return continues
+
+    def add_lost(self, entry: Entry) -> None:
+        """Keep the entry of a batch whose bytes are lost."""
+        self.unsaved[entry.position] = _HEADER.pack(*entry.header) + _marker(entry.control)
+
+    def forget_from(self, position: int) -> None:
+        """Drop the unsaved entries from `position` on. The next batch continues nothing."""
+        self.unsaved = {at: header for at, header in self.unsaved.items() if at < position}
+        self._next_offset = -1
+
+    def saving(self, recovery_point: int) -> Callable[[], None]:
+        """Work for a thread that appends the unsaved entries, without a sync. The work raises StorageError.
+
+        After a failure their batches stay unverified. The first work must end before the second begins.
+        """
+        unsaved, self.unsaved = self.unsaved, {}
+        first_slot = self._slots
+        if first_slot is not None:
+            self._slots = first_slot + len(unsaved)
+        return partial(self._save, self.path, unsaved, first_slot, recovery_point)
+
+    def _save(self, path: str, unsaved: dict[int, bytes], slot: int | None, recovery_point: int) -> None:
+        seed = self._seed
+        try:
+            file = self._files.storage.open(path, create=True)
+        except FileNotFoundError as error:
+            raise StorageError(path, "the directory is gone") from error
+        with contextlib.closing(file):
+            if slot is None:
+                slot = max(1, file.size() // SLOT)
+                self._slots = slot + len(unsaved)
+            bodies = (_encode(position, header) for position, header in unsaved.items())
+            data = b"".join(_seal(body, seed, number) for number, body in enumerate(bodies, slot))
+            try:
+                file.write_at(slot * SLOT, data)
+                file.write_at(0, _seal(_FIRST_SLOT.pack(slot + len(unsaved), recovery_point), seed, 0))
+            except StorageError:  # the caller may undo its batches, and no entry may outlive its batch
+                file.truncate(min(file.size(), slot * SLOT))
+                raise
+
+    def truncating(self, position: int, recovery_point: int) -> Callable[[], None]:
+        """Work for a thread that durably removes the entries from `position` on. Raises StorageError.
+
+        The file is then not complete, since a crash may keep the segment from following.
+        """
+        self.forget_from(position)
+        self._slots = None
+        self._places.clear()
+        return partial(self._truncate, self.path, position, recovery_point)
+
+    def _truncate(self, path: str, position: int, recovery_point: int) -> None:
+        with (
+            contextlib.suppress(FileNotFoundError),
+            contextlib.closing(self._files.storage.open(path)) as file,
+        ):
+            slots = file.size() // SLOT
+            if slots:
+                kept = self._slot_of(file.read_at, slots, position)
+                file.write_at(0, _seal(_FIRST_SLOT.pack(-1, recovery_point), self._seed, 0))
+                file.truncate(kept * SLOT)
+                file.sync()
+
+    # Reading. All methods raise StorageError.
+
+    def stored(self) -> StoredEntries:
+        """The first slot, for a recovery."""
+
+        def read(read_at: _ReadAt, slots: int) -> StoredEntries | None:
+            first = read_at(0, SLOT)
+            if not slots or first != _seal(first[:_BODY], self._seed, 0):
+                return None
+            counted, recovery_point = _FIRST_SLOT.unpack_from(first)
+            is_complete = counted == slots and bool(self._valid(read_at, slots - 1, 1))
+            return StoredEntries(is_complete, recovery_point)
+
+        return self._reading(read) or StoredEntries(False, 0)
+
+    def saved_from(self, position: int, most: int) -> list[Entry]:
+        """The file's first valid entries from `position` on: at most `most`. Any thread may call."""
+        return self._reading(partial(self._read_from, position, most)) or []
+
+    def saved_at_hand(self, source: SegmentFile, position: int, most: int) -> list[Entry]:
+        """As `saved_from`. Within an attempt, raises WouldWait instead of waiting for the disk."""
+        return self._at_hand(source, (position, most), partial(self._read_from, position, most)) or []
+
+    def unsaved_from(self, position: int, most: int) -> list[Entry]:
+        """The first unsaved entries from `position` on."""
+        found = ((at, header) for at, header in self.unsaved.items() if at >= position)
+        return [_decode(_encode(at, header)) for at, header in islice(found, most)]
+
+    def count_agreeing(self, source: SegmentFile, positions: Sequence[int], identities: list[bytes]) -> int:
+        """The number of leading batches that no valid entry contradicts. Raises as `saved_at_hand` does.
+
+        The batches lie between `positions`, which has one item more. An identity is a header up to the end
+        of Kafka's checksum.
+        """
+        unsaved, differing = self.unsaved, None
+        if positions[0] not in unsaved:
+            read = partial(self._read_differing, positions[0], positions[-1], identities)
+            differing = self._at_hand(source, (positions[0], positions[-1], None), read)
+        if differing or positions[-2] in unsaved:
+            saved = differing or {}
+            for count, (position, identity) in enumerate(zip(positions, identities, strict=False)):
+                if not (saved.get(position) or unsaved.get(position, identity)).startswith(identity):
+                    return count
+        return len(identities)
+
+    def _read_differing(
+        self, start: int, end: int, identities: list[bytes], read_at: _ReadAt, slots: int
+    ) -> dict[int, bytes]:
+        """The valid entries of these batches by position; none if all agree, which needs no checksum."""
+        slot = self._places.pop(start, None) or self._slot_of(read_at, slots, start)
+        data = read_at(slot * SLOT, len(identities) * SLOT)
+        if len(data) % SLOT == 0 and [each for (each,) in _IDENTITY.iter_unpack(data)] == identities:
+            if len(self._places) >= _KEPT_PLACES:
+                self._places.clear()
+            self._places[end] = slot + len(identities)
+            return {}
+        return {_position_of(body): body for _, body in self._valid(read_at, slot, len(identities))}
+
+    def _read_from(self, position: int, most: int, read_at: _ReadAt, slots: int) -> list[Entry]:
+        for slot in range(self._slot_of(read_at, slots, position), slots, most):
+            if found := self._valid(read_at, slot, most):
+                return [_decode(body) for _, body in found]
+        return []
+
+    def _slot_of(self, read_at: _ReadAt, slots: int, position: int) -> int:
+        """The slot behind the last valid entry before `position`."""
+        low, high = 1, slots
+        while low < high:
+            middle = slot = (low + high) // 2
+            count = 1
+            while not (found := self._valid(read_at, slot, count)) and slot + count < high:
+                slot, count = slot + count, min(_SLOTS_AT_ONCE, high - slot - count)
+            if found and _position_of(found[0][1]) < position:
+                low = found[0][0] + 1
+            else:
+                high = middle
+        return low
+
+    def _valid(self, read_at: _ReadAt, first: int, count: int) -> list[tuple[int, bytes]]:
+        """The number and the content of each valid slot among `count` slots."""
+        data, seed = read_at(first * SLOT, count * SLOT), self._seed
+        slots = enumerate((data[at : at + SLOT] for at in range(0, len(data), SLOT)), first)
+        return [(number, slot) for number, slot in slots if slot == _seal(slot[:_BODY], seed, number)]
+
+    def _reading(self, read: Callable[[_ReadAt, int], _Found], *, may_wait: bool = True) -> _Found | None:
+        """Call `read` with the file and its number of slots. None if the file is missing or unreadable."""
+        storage = self._files.storage
+        try:
+            if not may_wait and not storage.cache.has_name(self.path):
+                raise _ColdError
+            with contextlib.closing(storage.open(self.path)) as file:
+                return read(
+                    file.read_at if may_wait else partial(self._read_cached, file), file.size() // SLOT
+                )
+        except FileNotFoundError:
+            return None
+        except StorageError as error:
+            if not self._files.tolerates(error):
+                raise
+            return None
+
+    def _read_cached(self, file: File, position: int, size: int) -> bytes:
+        size = min(size, file.size() - position)
+        if size > 0 and not self._files.storage.cache.has(file, position, size):
+            raise _ColdError
+        return file.read_at(position, size) if size > 0 else b""
+
+    def _at_hand(
+        self, source: SegmentFile, name: object, read: Callable[[_ReadAt, int], _Found]
+    ) -> _Found | None:
+        if not self._files.keeps_entries:
+            return None
+        loads, subject = self._files.loads, (source.version, ENTRIES, name)
+        if (load := loads.finished.get(subject)) is not None and load.is_done:
+            outcome: _Found | None = load.outcome
+            return outcome
+        try:
+            return self._reading(read, may_wait=loads.read is None)
+        except _ColdError:
+            raise WouldWait(DiskLoad(loads, source.path, subject, partial(self._reading, read))) from None
+
+
+def _seal(body: bytes, seed: int, slot: int) -> bytes:
+    checksum: int = crc32c(body, seed ^ slot)
+    return body + checksum.to_bytes(4)
+
+
+def _marker(control: ControlRecord | None) -> bytes:
+    return _NOT_A_MARKER if control is None else _MARKER.pack(*control)
+
+
+def _encode(position: int, header: bytes) -> bytes:
+    """An entry without its checksum. The `header` of a control batch has its marker already."""
+    return (header + _NOT_A_MARKER)[:_POSITION_AT] + position.to_bytes(4)
+
+
+def _position_of(entry: bytes) -> int:
+    return int.from_bytes(entry[_POSITION_AT:_BODY])
+
+
+def _decode(entry: bytes) -> Entry:
+    kind, coordinator_epoch = _MARKER.unpack_from(entry, BATCH_OVERHEAD)
+    control = None if kind < 0 else ControlRecord(ControlType(kind), coordinator_epoch)
+    return Entry(_position_of(entry), read_header(entry), control)
