@@ -280,7 +280,7 @@ class Faults:
             if machine.process is not None and machine.process.broker is not None
             for partition in machine.process.broker.replicas
         ]
-        return not any(log.integrity.damaged or log.integrity.unverified for log in logs)
+        return not any(log.integrity.damaged or log.integrity.unchecked for log in logs)
 
     def _running(self) -> dict[int, UUID | None]:
         return {

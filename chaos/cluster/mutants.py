@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Mapping
 from typing import Any
 
 from msgspec.structs import replace
 
 from chaos.cluster import scenarios
 from chaos.replication.mutants import ignore_divergence
-from chaos.simulation.planting import Mutant
+from chaos.simulation.planting import Edit, Mutant
 from coordinator.decision import LogRecord
 from coordinator.group import offsets
 from coordinator.group.classic.group import ClassicGroup, ClassicGroupMember
@@ -47,13 +47,10 @@ from logstore.log import Log
 from logstore.moving import LogCopy
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerStates, RememberedBatch
-from logstore.recovery import recovery
 from logstore.recovery.integrity import Integrity
-from logstore.recovery.recovery import LogLoader
+from logstore.segments import walk
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
-from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
-from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 from metadata.controller import brokers, controller, voter_rules
 from metadata.controller.decision import View
@@ -71,13 +68,8 @@ _check = ProducerStates.check
 _expire = ProducerStates.expire
 _read = LocalReplica.read
 _write = LogContent.write
-_trusted_segments = LogLoader._trusted_segments
 _propose_share = Pipeline._propose_share
 _replication_settings = BrokerConfiguration.replication_settings
-
-
-def _restore_no_producers(*_: object) -> ProducerStates:
-    return ProducerStates()
 
 
 def _settle_without_copies(
@@ -130,22 +122,6 @@ def _up_to_the_high_watermark(self: Log, high_watermark: int) -> int:
 def _none_aborted(self: Log, start: int, end: int) -> list[AbortedTransaction]:
     del self, start, end
     return []
-
-
-def _trust_everything(self: LogLoader, recovery_point: int, clean: bool) -> int:
-    del clean
-    return _trusted_segments(self, recovery_point, True)
-
-
-def _skip_verification(_: Integrity, found: LogSlice, _offset: int) -> LogSlice:
-    return found
-
-
-def _scan_unchecked(file: Any, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
-    try:
-        yield from scan_headers(file, position, end)
-    except KafkaError:
-        return
 
 
 def _read_to_the_end(self: LocalReplica, *args: Any, **options: Any) -> ClientRead:
@@ -272,8 +248,11 @@ MUTANTS: Mapping[str, Mutant] = {
     "producers-forgotten": Mutant(
         "a restart loses the producer state, so a retried batch is stored twice",
         (
-            (recovery, "restore_producers", _restore_no_producers),
-            (recovery, "note_stored_batch", _note_nothing),
+            Edit(
+                "logstore.recovery.recovery:LogLoader.load",
+                "log.producers.expire(self._expiry)",
+                "log.producers = ProducerStates()",
+            ),
         ),
         scenarios.RESTARTS,
     ),
@@ -307,15 +286,21 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "index-trusted-after-crash": Mutant(
         "segments are not recovered after an unclean stop",
-        ((LogLoader, "_trusted_segments", _trust_everything),),
+        (
+            Edit(
+                "logstore.recovery.recovery:LogLoader.load",
+                "clean and self._load_last(recovery_point)",
+                "self._load_last(0)",
+            ),
+        ),
         scenarios.TORN_SEGMENTS,
     ),
     "rot-accepted": Mutant(
-        "recovery does not verify checksums", ((recovery, "scan_valid", _scan_unchecked),), scenarios.ROT
+        "recovery does not verify checksums", ((walk, "check_crc", lambda *_: True),), scenarios.ROT
     ),
     "rot-served": Mutant(
         "corrupt batches are served without verification",
-        ((Integrity, "confirm", _skip_verification),),
+        ((Integrity, "confirm", lambda _, found, *__: found),),
         scenarios.ROT,
     ),
     "unclean-stop-keeps-isr": Mutant(

@@ -117,7 +117,7 @@ class HarmedCopies:
         log, name = replica.log, f"{replica.topic}-{replica.index} on {replica.local_id}"
         if replica.local_id not in partition.isr:
             yield f"{name} is not in sync"
-        elif log.integrity.has_findings or log.integrity.unverified:
+        elif log.integrity.has_findings or log.integrity.unchecked or log.is_barred:
             yield f"{name} is damaged or unverified"
         else:
             start = log.start_offset if replica.topic == SHARE_GROUP_STATE else 0

@@ -47,7 +47,7 @@ def directory_of(path: str) -> str:
 def damage_file(storage: DamageableStorage, path: str, harm: str, rng: random.Random) -> str:
     """Do the harm, and return its description. Half of the shortened segments end in whole batches."""
     content = storage.content(path)
-    starts = [start for start, _ in _batches(content)] if path.endswith(LOG) else []
+    starts = [start for start, _ in whole_batches(content)] if path.endswith(LOG) else []
     storage.damaged.append(path)
     if harm == REMOVE:
         storage.remove(path)
@@ -63,7 +63,8 @@ def damage_file(storage: DamageableStorage, path: str, harm: str, rng: random.Ra
     return f"{harm} {path} at {byte}"
 
 
-def _batches(content: bytes) -> list[tuple[int, BatchHeader]]:
+def whole_batches(content: bytes) -> list[tuple[int, BatchHeader]]:
+    """The position and the header of each batch before the first unreadable header."""
     found: list[tuple[int, BatchHeader]] = []
     with contextlib.suppress(KafkaError):
         for each in headers(content):
@@ -80,7 +81,7 @@ def flaw_of(storage: DamageableStorage, directory: str, start: int, end: int) ->
         if base_offset > reached:
             return f"lacks the offsets from {reached} to {base_offset}"
         content, size = storage.content(f"{directory}/{name}"), 0
-        for position, header in _batches(content):
+        for position, header in whole_batches(content):
             if not check_crc(content, position, header):
                 break
             size, reached = position + header.size, max(reached, header.next_offset)

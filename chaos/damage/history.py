@@ -30,6 +30,8 @@ from chaos.cluster.simulation import (
 )
 from chaos.damage.conditions import draw_scenario
 from chaos.damage.copies import storage_of
+from chaos.damage.everywhere.conditions import EVERYWHERE
+from chaos.damage.everywhere.history import EverywhereHistory
 from chaos.damage.founder import RevertedFounder
 from chaos.damage.invariants import DamageInvariants
 from chaos.damage.storage import DamageableStorage
@@ -167,6 +169,12 @@ def _replica_on(machine: Machine, key: TopicIdPartition) -> LocalReplica | None:
     return broker.replicas.by_key(key) if broker else None
 
 
+def history_of(plan: Plan, *, printed: bool = False) -> ClusterHistory:
+    """The plan's history. Every third seed damages all replicas at once, unless a scenario decides."""
+    is_everywhere = plan.seed % 3 == 1 if plan.scenario == RANDOM else plan.scenario.operation == EVERYWHERE
+    return (EverywhereHistory if is_everywhere else DamageHistory)(plan, printed=printed)
+
+
 def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:
     """As `chaos.cluster.simulation.run_history`."""
-    return outcome_of(DamageHistory(Plan(seed, scenario=scenario)))
+    return outcome_of(history_of(Plan(seed, scenario=scenario)))

@@ -13,11 +13,6 @@ from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.compaction.compaction import _Cleaning
 from logstore.log import LogSlice
 from logstore.recovery.absence import Expected
-from logstore.recovery.damaged_truncation import truncate_segment
-from logstore.recovery.integrity import Integrity
-from logstore.recovery.recovery import LogLoader
-from logstore.segments import segments
-from logstore.segments.segment import Segment
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.partitions import best_copy
 from metadata.controller.sessions import Sessions
@@ -25,31 +20,9 @@ from metadata.log_ends import LogEnd
 from replication import partition
 from replication.fetches import sessions
 
-_confirm = Integrity.confirm
-_needs_whole_end = Integrity._needs_whole_end
-_look_for_hole = LogLoader._look_for_hole
-
 
 def _nothing(*_: object) -> None:
     return None
-
-
-def _confirm_once(self: Integrity, found: LogSlice, offset: int) -> LogSlice:
-    return _confirm(self, found, offset) if self.unverified else found
-
-
-def _needs_end_unless_compacted(self: Integrity, segment: Segment) -> bool:
-    return _needs_whole_end(self, segment) and not self._content.is_compacted
-
-
-def _look_unless_compacted(self: LogLoader, number: int) -> None:
-    if not self._config.compacts:
-        _look_for_hole(self, number)
-
-
-def _truncate_before_hole(segment: Segment, offset: int, *, keeps_holes: bool) -> None:
-    del keeps_holes
-    truncate_segment(segment, offset, keeps_holes=False)
 
 
 def _first_in_rank(_: object, logs: Mapping[int, LogEnd]) -> int:
@@ -68,24 +41,6 @@ MUTANTS: Mapping[str, Mutant] = {
         "a log without its first segment begins at the next one, and the followers adopt that start",
         ((Expected, "missing_first_segment", _nothing),),
         scenarios.LOST_SEGMENTS,
-    ),
-    "hole-passes-for-compaction": Mutant(
-        "a missing segment of a compacted log is no damage",
-        (
-            (Integrity, "_needs_whole_end", _needs_end_unless_compacted),
-            (LogLoader, "_look_for_hole", _look_unless_compacted),
-        ),
-        scenarios.LOST_COMPACTED_SEGMENTS,
-    ),
-    "batches-verified-once": Mutant(
-        "a running broker serves a batch that has changed since its first verification",
-        ((Integrity, "confirm", _confirm_once),),
-        scenarios.RUNNING_ROT,
-    ),
-    "truncation-ends-before-damage": Mutant(
-        "an electable follower that truncates a damaged segment also drops committed offsets",
-        ((segments, "truncate_segment", _truncate_before_hole),),
-        scenarios.DIVERGING_DAMAGED_LOGS,
     ),
     "last-leader-wins": Mutant(
         "after unclean stops the last leader is elected, whatever its log holds",

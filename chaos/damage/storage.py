@@ -74,6 +74,13 @@ class DamageableStorage(PowerLossStorage):
         inode.sync()
         self._count_used()
 
+    def overwrite(self, path: str, content: bytes) -> None:
+        """Give a file other content for good."""
+        inode = self._files[path]
+        inode.sync()
+        inode.content[:] = content
+        self._count_used()
+
     def image(self) -> DiskImage:
         """Take a snapshot."""
         return deepcopy(DiskImage(self._files, self._directories, self.appended, self.damaged))

@@ -1,8 +1,11 @@
-"""The byte sweep: corrupts each byte of each file of one replica in turn.
+"""The sweeps, which try every case of damage in a small partition on three brokers.
 
-A `StoppedReplica` is a simulated cluster with one small partition on three brokers. One broker, the victim,
-is down. A trial flips one bit on the victim's disk, and starts the victim. All replicas must then come into
-sync, take one more record, and have exactly the acknowledged batches, with their leader epochs.
+- The byte sweep flips each byte of one stopped broker, the victim, in turn.
+- The sweep of pairs stops all brokers, and does two damages: both to the victim, or one to a follower. It
+  tries each order of starts.
+
+After the damage, all replicas must come into sync, take one more record, and have exactly the acknowledged
+batches, with their leader epochs.
 
 A trial uses up its cluster. The caller prepares the cluster once, and forks a process for each trial.
 """
@@ -11,34 +14,32 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import Enum
-from functools import partial
+from itertools import combinations, permutations, product
 from typing import NamedTuple
 
 from chaos.cluster.checks.convergence import read_committed, visible_batches
 from chaos.cluster.checks.invariants import ViolationError
-from chaos.cluster.clients.administrators import create_topic
-from chaos.cluster.clients.clients import SimulatedClient
-from chaos.cluster.machines.nodes import NodeProcess
+from chaos.cluster.machines.nodes import LOG_DIR
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.cluster.scenarios import small_cluster
-from chaos.cluster.simulation import POLL_INTERVAL, ClusterHistory
-from chaos.damage.copies import storage_of
-from chaos.damage.storage import DamageableStorage
+from chaos.cluster.simulation import POLL_INTERVAL
+from chaos.damage.copies import log_directory, storage_of
+from chaos.damage.files import FLIP, REMOVE, SHORTEN, directory_of
+from chaos.damage.scripted import TIMEOUT, ScriptedCluster
 from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch, headers, read_header
-from kraft.client.admin import Admin
-from kraft.client.cluster import ClusterClient
-from logstore.checkpoints import LEADER_EPOCHS
-from logstore.disk.files import LOG
+from logstore.checkpoints import LEADER_EPOCHS, RECOVERY_POINTS
+from logstore.disk.files import ABORTED_INDEX, ENTRIES, LOG, PRODUCER_SNAPSHOT
 from logstore.log import Log, Origin
+from logstore.manifest import MANIFEST
 from logstore.recovery.checkpoint import RECOVERY_CHECKPOINT
 from logstore.steps import run
-from metadata.image import MetadataImage, PartitionImage
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
-TIMEOUT = 60.0
-"""Virtual seconds for each wait. A new copy follows only after three refused repairs."""
+START_PAUSE = 3.0
+"""Seconds between two starts, in the sweep of pairs."""
+_STATE_FILES = (ENTRIES, LEADER_EPOCHS, PRODUCER_SNAPSHOT, ABORTED_INDEX, MANIFEST)
 _PRODUCER = 7
 _LOWEST_BYTES = (7, 15)
 """The last bytes of a batch's base offset and leader epoch. A flip there gives a plausible value."""
@@ -67,6 +68,8 @@ class Situation(NamedTuple):
     has_checkpoint: bool = False
     """Whether the log is one segment with a recovery checkpoint."""
     others_stop_cleanly: bool = False
+    others_return: bool = True
+    """Whether the other brokers are up again before the damage."""
 
 
 class Flip(NamedTuple):
@@ -78,15 +81,25 @@ class Flip(NamedTuple):
     is_plausible: bool
 
 
-class _Creator(SimulatedClient):
-    async def work(self, cluster: ClusterClient) -> None:
-        await create_topic(Admin(cluster), TOPIC, 1)
+class Damage(NamedTuple):
+    """One harm of `chaos.damage.files`. `byte` gets the flip, or is the new size."""
+
+    broker: int
+    harm: str
+    path: str
+    byte: int = 0
 
 
-class StoppedReplica(ClusterHistory):
+class Pair(NamedTuple):
+    """Two damages, and the brokers in the order of their starts."""
+
+    first: Damage
+    second: Damage
+    order: tuple[int, ...]
+
+
+class StoppedReplica(ScriptedCluster):
     """The cluster before a trial. The victim's log has synced and unsynced batches of several epochs."""
-
-    storage_class = DamageableStorage
 
     def __init__(self, situation: Situation) -> None:
         self._situation = situation
@@ -96,12 +109,7 @@ class StoppedReplica(ClusterHistory):
             {}, index_interval=4096 if situation.has_checkpoint else 1, further_brokers=0, **shape
         )
         super().__init__(Plan(0, frozenset({"cold-reads"}), scenario=scenario))
-        for machine in self._machines.values():
-            machine.start()
-        self._await("the cluster does not come up", TIMEOUT, self._serves)
-        creator = _Creator(self._context, 0)
-        creator.start()
-        self._await("the topic is not created", TIMEOUT, lambda: creator.done)
+        self._start_with_topics((TOPIC,), {})
         *self._others, self._victim = self._partition.replicas
         self._storage = storage_of(self._machines[self._victim])
         self._write_history()
@@ -111,18 +119,10 @@ class StoppedReplica(ClusterHistory):
 
     def _settings(self) -> dict[str, str]:
         return super()._settings() | {
-            "auto.leader.rebalance.enable": "false",
             "log.cleanup.policy": self._situation.cleanup_policy,
             # 3.5 s are four batches, by their timestamps.
             "log.roll.ms": "3600000" if self._situation.has_checkpoint else "3500",
         }
-
-    def _image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
-        """Only the end of a trial is judged. The nodes' own invariants hold throughout."""
-
-    def _failed(self, process: NodeProcess, error: BaseException) -> None:
-        if process.machine.process is process:
-            raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
 
     # -- the preparation --------------------------------------------------------------------------
 
@@ -151,21 +151,12 @@ class StoppedReplica(ClusterHistory):
         for broker in (*self._others, self._victim):
             is_spared = self._situation.others_stop_cleanly and broker != self._victim
             self._stop(broker, is_clean=is_clean or is_spared)
-        if role is Role.RESTARTED:
+        if role is Role.RESTARTED or not self._situation.others_return:
             return
         for broker in self._others:
             self._machines[broker].start()
         self._run_for(1.0)
         assert not self._partition.has_leader, "the election waits for the victim"
-
-    def _stop(self, broker: int, *, is_clean: bool) -> None:
-        machine = self._machines[broker]
-        end = partial(machine.crash, power_lost=False)
-        if is_clean and machine.process is not None:
-            machine.process.leave(end)
-        else:
-            end()
-        self._run_for(4.0)
 
     def _restart(self, broker: int) -> None:
         self._stop(broker, is_clean=True)
@@ -207,13 +198,6 @@ class StoppedReplica(ClusterHistory):
         self._acknowledged.append(_batch_at(leader.log, offset))
 
     @property
-    def _partition(self) -> PartitionImage:
-        return self.image.topics.by_name[TOPIC].partitions[0]
-
-    def _replica_on(self, broker: int) -> LocalReplica | None:
-        return self.replica(broker, (self.image.topics.by_name[TOPIC].topic_id.bytes, 0))
-
-    @property
     def _leader(self) -> LocalReplica:
         leader = self._replica_on(self._partition.leader)
         assert leader is not None
@@ -244,6 +228,46 @@ class StoppedReplica(ClusterHistory):
             self._stop(self._victim, is_clean=True)
             for broker in self._partition.replicas:
                 self._machines[broker].start()
+        self._check_recovery()
+
+    def pairs(self) -> Iterator[Pair]:
+        """Each two damages of the victim, and each of the victim with each of a follower."""
+        own, others = list(self._damages(self._victim)), list(self._damages(self._others[0]))
+        for first, second in (*combinations(own, 2), *product(own, others)):
+            if (first.broker, first.path) != (second.broker, second.path) or first.harm == second.harm:
+                yield from (Pair(first, second, order) for order in permutations(self._partition.replicas))
+
+    def _damages(self, broker: int) -> Iterator[Damage]:
+        storage = storage_of(self._machines[broker])
+        paths = [each for each in storage.paths() if directory_of(each) == log_directory(TOPIC, 0)]
+        for path in (*paths, f"{LOG_DIR}/{RECOVERY_POINTS}"):
+            content = storage.content(path) if storage.exists(path) else b""
+            if content and path.endswith((LOG, RECOVERY_POINTS, *_STATE_FILES)):
+                yield Damage(broker, REMOVE, path)
+            if content and path.endswith((LOG, ENTRIES)):
+                yield Damage(broker, SHORTEN, path, len(content) // 2)
+                yield Damage(broker, FLIP, path, len(content) - 1)
+            if content and path.endswith(LOG):
+                last, _ = list(headers(content))[-1]
+                yield Damage(broker, FLIP, path, _LOWEST_BYTES[0])
+                yield Damage(broker, FLIP, path, last + _LOWEST_BYTES[1])
+
+    def try_pair(self, pair: Pair) -> None:
+        """Run the cluster's only trial. Raises ViolationError."""
+        for broker, harm, path, byte in (pair.first, pair.second):
+            storage = storage_of(self._machines[broker])
+            if harm == REMOVE:
+                storage.remove(path)
+            elif harm == SHORTEN:
+                storage.shorten(path, byte)
+            else:
+                storage.rot(path, 8 * byte + 7)
+        for broker in pair.order:
+            self._start(broker)
+            self._run_for(START_PAUSE)
+        self._check_recovery()
+
+    def _check_recovery(self) -> None:
         self._await_sync()
         self._write_record()
         for broker in self._partition.replicas:

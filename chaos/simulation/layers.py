@@ -73,8 +73,8 @@ class Layer:
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories are long enough to benefit from `kraft.system.huge_pages`."""
-    history_class: type[simulation.PlannedHistory] | None = None
-    """The class that runs a `Plan`, in a layer whose histories can be traced and shrunk."""
+    history_class: Callable[..., simulation.PlannedHistory] | None = None
+    """Makes the history of a `Plan`, in a layer whose histories can be traced and shrunk."""
 
 
 LAYERS: Mapping[str, Layer] = {
@@ -86,11 +86,11 @@ LAYERS: Mapping[str, Layer] = {
         history_class=simulation.ClusterHistory,
     ),
     "damage": Layer(
-        "a cluster in which single machines lose files, are reverted or cloned, or have a wrong clock",
+        "a cluster whose replicas are damaged, and whose machines are reverted, cloned or have a wrong clock",
         damage.run_history,
         DAMAGE_MUTANTS,
         heavy=True,
-        history_class=damage.DamageHistory,
+        history_class=damage.history_of,
     ),
     "losses": Layer(
         "the SDK's workers on a queue that loses records, its state or its cluster",

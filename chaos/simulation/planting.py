@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import inspect
+import pkgutil
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from inspect import getattr_static
+from pathlib import Path
+from types import CodeType, FunctionType
 from typing import Any
 
 from chaos.simulation.scenario import RANDOM, Scenario
@@ -26,17 +30,54 @@ def fits(problem: str) -> bool:
     return _SLIPS.search(problem) is None
 
 
+@dataclass(frozen=True)
+class Edit:
+    """The text `wrong` in place of `right`, in the source of `function` (`module:name`)."""
+
+    function: str
+    right: str
+    wrong: str
+
+    def compiled(self) -> tuple[FunctionType, CodeType]:
+        """The function, and its edited code. Raises MisfitError if the function lacks the text."""
+        found = pkgutil.resolve_name(self.function)
+        function = found.fget if isinstance(found, property) else found
+        assert isinstance(function, FunctionType)
+        source, path = inspect.getsource(function), inspect.getfile(function)
+        if self.right not in source:
+            raise MisfitError(f"{self.function} lacks {self.right!r}. Adapt the planted bug.")
+        edited = Path(path).read_text("utf-8").replace(source, source.replace(self.right, self.wrong))
+        codes = _nested(compile(edited, path, "exec"))
+        return function, next(each for each in codes if each.co_qualname == function.__qualname__)
+
+
+def _nested(code: CodeType) -> Iterator[CodeType]:
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield constant
+            yield from _nested(constant)
+
+
 @dataclass(frozen=True, slots=True)
 class Mutant:
     """A known mistake. Histories of `scenario` often expose the bug, with any seeds."""
 
     description: str
-    replacements: tuple[Replacement, ...]
+    replacements: tuple[Replacement | Edit, ...]
     scenario: Scenario = RANDOM
 
-    def applied(self) -> AbstractContextManager[None]:
-        """Plant the bug inside the block."""
-        return replaced(self.replacements)
+    @contextmanager
+    def applied(self) -> Iterator[None]:
+        """Plant the bug inside the block. Raises MisfitError."""
+        with ExitStack() as undo:
+            for each in self.replacements:
+                if isinstance(each, Edit):
+                    function, code = each.compiled()
+                    undo.callback(setattr, function, "__code__", function.__code__)
+                    function.__code__ = code
+                else:
+                    undo.enter_context(replaced([each]))
+            yield
 
 
 @contextmanager

@@ -1,16 +1,18 @@
-"""No flipped bit on one of three replicas costs an acknowledged record, or keeps a replica out of sync."""
+"""No flipped bit, and no pair of damages, costs an acknowledged record or keeps a replica out of sync."""
 
 from __future__ import annotations
 
 import gc
 import os
+import random
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
-from chaos.damage.sweep import Flip, Role, Situation, StoppedReplica
+from chaos.damage.sweep import Flip, Pair, Role, Situation, StoppedReplica
 from logstore.disk.files import LOG
 from logstore.recovery import checkpoint
 from tests.chaos.children import in_a_child
@@ -36,13 +38,18 @@ WITH_OFFSETS_AND_EPOCHS = {
     "killed compacted replica": Situation(Role.OUTDATED, is_clean=False, cleanup_policy="compact"),
 }
 SITUATIONS = WITH_EACH_BYTE | WITH_OFFSETS_AND_EPOCHS
+WITH_PAIRS = {
+    "stop": Situation(Role.LAST_LEADER, is_clean=True, others_return=False),
+    "kill": Situation(Role.LAST_LEADER, is_clean=False, others_return=False),
+}
+PAIRS_IN_CI = 150
 
 
-def outcome_in_a_fork(cluster: StoppedReplica, flip: Flip) -> str:
+def outcome_in_a_fork(trial: Callable[[], None]) -> str:
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:
-            cluster.try_flip(flip)
+            trial()
             os.write(writer, EQUAL.encode())
         except Exception as error:  # noqa: BLE001 - any error is the trial's result
             os.write(writer, repr(error).encode())
@@ -62,10 +69,19 @@ def sweep(name: str, choose: Callable[[list[Flip]], list[Flip]]) -> dict[Flip, s
     with longer_pauses(), shared_images():
         cluster = StoppedReplica(SITUATIONS[name])
         flips = [flip for flip in cluster.flips() if flip.is_plausible or name in WITH_EACH_BYTE]
-        return {flip: outcome_in_a_fork(cluster, flip) for flip in choose(flips)}
+        return {flip: outcome_in_a_fork(partial(cluster.try_flip, flip)) for flip in choose(flips)}
 
 
-def check(outcomes: dict[Flip, str]) -> None:
+def sweep_pairs(name: str, count: int | None = None) -> dict[Pair, str]:
+    gc.disable()
+    with longer_pauses(), shared_images():
+        cluster = StoppedReplica(WITH_PAIRS[name])
+        pairs = list(cluster.pairs())
+        chosen = pairs if count is None else random.Random(0).sample(pairs, count)
+        return {pair: outcome_in_a_fork(partial(cluster.try_pair, pair)) for pair in chosen}
+
+
+def check(outcomes: dict[Flip, str] | dict[Pair, str]) -> None:
     print(len(outcomes), "trials:", dict(Counter(outcomes.values())))
     failed = [f"{flip}: {outcome}" for flip, outcome in outcomes.items() if outcome != EQUAL]
     assert outcomes
@@ -87,3 +103,14 @@ def test_a_slice_of_the_sweep(name: str) -> None:
 @pytest.mark.parametrize("name", SITUATIONS)
 def test_the_whole_sweep(name: str) -> None:
     check(in_a_child(sweep, name, list))
+
+
+@pytest.mark.parametrize("name", WITH_PAIRS)
+def test_a_sample_of_the_pairs(name: str) -> None:
+    check(in_a_child(sweep_pairs, name, PAIRS_IN_CI))
+
+
+@pytest.mark.histories
+@pytest.mark.parametrize("name", WITH_PAIRS)
+def test_all_pairs(name: str) -> None:
+    check(in_a_child(sweep_pairs, name))

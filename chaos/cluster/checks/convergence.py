@@ -18,7 +18,7 @@ from chaos.cluster.checks.invariants import CheckedCluster, ReplicationInvariant
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlType, headers, read_header, records
 from logstore.producers.producers import RESET_PRODUCER_ID
-from logstore.producers.replay import control_of
+from logstore.segments.scan import control_of
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 

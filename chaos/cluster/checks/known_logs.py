@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from copy import copy
 from typing import NamedTuple
 from uuid import UUID
 
@@ -146,16 +145,19 @@ def peek(log: Log, offset: int, end: int, contents: dict[KnownBatch, bytes]) -> 
 
     Adds the bytes of new batches to `contents`.
     """
-    integrity = log.integrity
-    unverified = {file: copy(span) for file, span in integrity.unverified.items()}
-    damaged = dict(integrity.damaged)
+    segments = log.integrity._content.segments
+    damage, suspects = [each.damage[:] for each in segments.all], dict(segments.files.suspects)
+    state = dict(vars(log.integrity))
     try:
         part = log.read(offset, 1 << 20, up_to=end)
         content = part.file.read_at(part.position, part.size)
     except KafkaError:
+        for segment, before in zip(segments.all, damage, strict=True):
+            segment.damage = before
+        segments.files.suspects.clear()
+        segments.files.suspects.update(suspects)
+        vars(log.integrity).update(state)
         return None
-    finally:
-        integrity.unverified, integrity.damaged = unverified, damaged
     found = []
     for position, header in headers(content):
         found.append(batch := KnownBatch.of(header))

@@ -1,0 +1,82 @@
+"""Tells from the bytes alone which batches of a replica the damage has left intact."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from chaos.cluster.machines.nodes import LOG_DIR
+from chaos.cluster.plan import TOPIC
+from chaos.damage.copies import log_directory
+from chaos.damage.everywhere.medium import RottingStorage
+from chaos.damage.files import directory_of, whole_batches
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader
+from logstore.checkpoints import RECOVERY_POINTS, read_offsets
+from logstore.disk.files import ENTRIES, LOG
+
+DIRECTORY = log_directory(TOPIC, 0)
+
+
+class Copy(NamedTuple):
+    """A batch that a replica had before the damage. Compaction may have removed some of its records."""
+
+    header: BatchHeader
+    data: bytes
+    is_intact: bool
+
+
+class ReplicaCopies(NamedTuple):
+    """The batches of one replica."""
+
+    copies: list[Copy]
+    recovery_point: int
+    keeps_entries: bool
+    """Whether the damage has spared all files of entries."""
+
+
+class DiskBefore:
+    """A replica's files just before the damage."""
+
+    def __init__(self, storage: RottingStorage) -> None:
+        self._storage = storage
+        self._files = {each: storage.content(each) for each in log_files(storage)}
+        self.recovery_point = (read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}).get((TOPIC, 0), 0)
+
+    def compare(self) -> ReplicaCopies:
+        """Compare the files with the medium. A batch is intact if its place still has its bytes."""
+        storage, copies, keeps_entries = self._storage, [], True
+        for path, before in self._files.items():
+            after = storage.on_medium(path) if storage.exists(path) else b""
+            if path.endswith(ENTRIES) and after != before:
+                keeps_entries = False
+            for start, header in whole_batches(before) if path.endswith(LOG) else ():
+                data = before[start : start + header.size]
+                copies.append(Copy(header, data, after.startswith(data, start)))
+        return ReplicaCopies(copies, self.recovery_point, keeps_entries)
+
+
+def log_files(storage: RottingStorage, directory: str = DIRECTORY) -> list[str]:
+    """The paths of a log's files."""
+    return [each for each in storage.paths() if directory_of(each) == directory]
+
+
+def has_all_entries(storage: RottingStorage, segment: str) -> bool:
+    """Whether the file beside a segment has the header of each of the segment's batches."""
+    path, content = segment.removesuffix(LOG) + ENTRIES, storage.content(segment)
+    entries = storage.on_medium(path) if storage.exists(path) else b""
+    return all(content[start : start + BATCH_OVERHEAD] in entries for start, _ in whole_batches(content))
+
+
+def rotten_batches(storage: RottingStorage) -> Iterator[BatchHeader]:
+    """The batches that only the page cache has intact."""
+    for path in log_files(storage):
+        cached, medium = storage.content(path), storage.on_medium(path)
+        for start, header in whole_batches(cached) if path.endswith(LOG) and cached != medium else ():
+            if not medium.startswith(cached[start : start + header.size], start):
+                yield header
+
+
+def is_set_aside(storage: RottingStorage, batch: bytes) -> bool:
+    """Whether a stray log has the batch."""
+    strays = (each for each in storage.paths() if directory_of(each).endswith("-stray"))
+    return any(batch in storage.content(each) for each in strays)
