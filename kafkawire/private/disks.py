@@ -51,12 +51,16 @@ class DamagedRange(msgspec.Struct, frozen=True):
 
 
 class ReplicaDamage(msgspec.Struct, frozen=True):
-    """A replica's first MAX_LISTED_RANGES damaged ranges. While it `is_barred`, the replica cannot lead."""
+    """A replica's first MAX_LISTED_RANGES damaged ranges.
+
+    While it `is_barred`, the replica cannot lead. While it `is_verifying` a damaged segment, ranges can grow.
+    """
 
     replica: ReplicaName
     end_offset: int
     ranges: tuple[DamagedRange, ...] = ()
     is_barred: bool = False
+    is_verifying: bool = False
 
 
 class DiscardDamage(msgspec.Struct, frozen=True):

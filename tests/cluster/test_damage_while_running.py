@@ -52,6 +52,7 @@ async def until_lost(cluster: SmallCluster) -> dict[str, Any]:
 async def discard_lost(cluster: SmallCluster) -> None:
     """Follow the doctor's advice until its findings end."""
     command = (await until_lost(cluster))["command"].removeprefix("kraft ")
+    await until(lambda: cluster.kraft(command), lambda preview: "still examining" not in preview.stderr)
     await cluster.kraft(f"{command} --execute")
     await until(lambda: findings(cluster), lambda found: not found)
 

@@ -32,7 +32,7 @@ def _isolated(monkeypatch, tmp_path):
 
 
 @asynccontextmanager
-async def damaged_cluster(directory, damage, flags=""):
+async def damaged_cluster(directory, damage, flags="", lost_files=()):
     """A broker for each entry of `damage`, which has the offsets whose batches are corrupt there."""
     plan = plan_cluster(1, len(damage), directory)
     async with forked_cluster(plan, SETTINGS) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
@@ -46,7 +46,11 @@ async def damaged_cluster(directory, damage, flags=""):
         for broker in plan.brokers:
             await nodes.processes[broker].terminate()
         for broker, offsets in zip(plan.brokers, damage, strict=True):
-            corrupt(*segments(cluster, broker, TOPIC), offsets)
+            (segment,) = segments(cluster, broker, TOPIC)
+            corrupt(segment, offsets)
+            for path in segment.parent.iterdir():
+                if path.suffix in lost_files:
+                    path.unlink()
         for broker in plan.brokers:
             await nodes.processes[broker].start()
         yield cluster
@@ -74,6 +78,7 @@ async def until_offered(cluster, ranges, unanswered=()):
         return [
             (lost["start_offset"], lost["end_offset"], each["unanswered"])
             for each in partitions
+            if not each["locating"]
             for lost in each["lost"]
         ]
 
@@ -130,4 +135,13 @@ async def test_a_stopped_replica_prevents_a_discard_without_force(tmp_path, read
 
         await cluster.kraft(f"{DISCARD} --execute --force")
         await cluster.nodes.processes[stopped].start()
+        await assert_lacks_only(cluster, read_back, {8})
+
+
+async def test_a_barred_leader_serves_again_after_the_discard(tmp_path, read_back):
+    async with damaged_cluster(tmp_path, [{8}] * 3, lost_files={".entries", ".snapshot"}) as cluster:
+        await until_offered(cluster, [(8, 9)])
+        finding = await until(lambda: until_lost(cluster), lambda found: "from leading" in found["summary"])
+        discarded = await cluster.kraft(finding["command"].removeprefix("kraft ") + " --execute")
+        assert "can stay open" in discarded.stderr
         await assert_lacks_only(cluster, read_back, {8})

@@ -100,10 +100,12 @@ def compare_replicas(
         tuple(LostRange(each.start, each.stop, holder(each)) for each in lost if each),
         unanswered=tuple(sorted(set(partition.replicas) - answers.keys())),
         barred=tuple(sorted(broker for broker, each in answers.items() if each.is_barred)),
-        locating=tuple(
-            sorted(broker for broker, each in answers.items() if not all(it.is_located for it in each.ranges))
-        ),
+        locating=tuple(sorted(broker for broker, each in answers.items() if _is_locating(each))),
     )
+
+
+def _is_locating(replica: ReplicaDamage) -> bool:
+    return replica.is_verifying or not all(each.is_located for each in replica.ranges)
 
 
 def _merged(ranges: Iterable[range]) -> list[range]:

@@ -29,7 +29,8 @@ async def describe_damage(context: BrokerContext, names: list[ReplicaName]) -> l
             log = replica.log
             listed = log.integrity.ranges[:MAX_LISTED_RANGES]
             ranges = tuple(DamagedRange(each.start, each.end, each.is_located) for each in listed)
-            described.append(ReplicaDamage(name, log.end_offset, ranges, log.is_barred))
+            is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
+            described.append(ReplicaDamage(name, log.end_offset, ranges, log.is_barred, is_verifying))
     return described
 
 
