@@ -142,6 +142,11 @@ def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:
     return entries if ascending else None
 
 
+def have_epochs_checksum(storage: Storage, directory: str) -> bool:
+    """Whether the leader epoch checkpoint has a checksum. Raises StorageError."""
+    return _CHECKSUM in (storage.read_text(f"{directory}/{LEADER_EPOCHS}") or "")
+
+
 def epochs_text(entries: Iterable[EpochStart], *, with_checksum: bool) -> str:
     """The text of a leader epoch checkpoint."""
     lines = [f"{epoch} {start}" for epoch, start in entries]

@@ -7,6 +7,8 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch, headers
 from logstore.config import LogConfig
@@ -16,8 +18,9 @@ from logstore.recovery.repair import RepairSteps, Wanted
 from logstore.steps import LogStep
 
 NOW_MS = 1_700_000_000_000
-SMALL = LogConfig(segment_bytes=600, index_interval_bytes=150)
-COMPACTED = LogConfig(segment_bytes=600, index_interval_bytes=150, cleanup_policy="compact")
+SMALL = LogConfig(segment_bytes=600, index_interval_bytes=150, checksums_epochs=True)
+COMPACTED = replace(SMALL, cleanup_policy="compact")
+WITH_ENTRIES = replace(SMALL, keeps_manifest=True, keeps_entries=True)
 DIRECTORY = "/data/t-0"
 COUNT = 24
 PRODUCER = 7
@@ -50,6 +53,7 @@ class Replica:
 
     def close_cleanly(self) -> None:
         end = self.log.end_offset
+        self.log.prepare_periodic_sync()
         for file in self.log.files_to_sync():
             file.sync()
         self.log.synced_to(end)
@@ -136,6 +140,25 @@ def repair(damaged: Log, healthy: Log | Sequence[Log], do_all: DoAll, given_up: 
             is_repaired = answer(damaged.replace_compacted(1000), [source], do_all)
     do_all(damaged.lift_bar())
     return is_repaired
+
+
+def repair_all(damaged: Log, healthy: Log | Sequence[Log], do_all: DoAll) -> None:
+    """Verify and repair until no source helps any more."""
+    while True:
+        verify_all(damaged, do_all)
+        sources = [healthy] if isinstance(healthy, Log) else healthy
+        steps = (damaged.repair_segment(base, 1000) for base in damaged.integrity.damaged)
+        if not any(answer(each, sources, do_all) for each in steps) and not repair(damaged, sources, do_all):
+            return
+
+
+def readable(log: Log) -> dict[int, bytes]:
+    """The batches that reads return, by offset. Each batch has one record."""
+    found = {}
+    for offset in range(log.start_offset, log.end_offset):
+        with contextlib.suppress(KafkaError):
+            found[offset] = log.read(offset, 1, up_to=log.end_offset).bytes()
+    return found
 
 
 def verify_all(log: Log, do_all: DoAll) -> None:

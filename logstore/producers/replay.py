@@ -15,7 +15,7 @@ from logstore.segments.segment import Segment
 from logstore.segments.walk import Batch, Found, LogFacts, Source, walk
 from logstore.steps import LogSteps, run
 
-_BATCHES_PER_STEP = 128
+_BATCHES_PER_STEP = 64
 _CHUNK = 256 * 1024
 _EARLIER_ENTRIES = 8
 _EARLIER_BYTES = 256 * 1024

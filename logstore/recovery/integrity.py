@@ -18,10 +18,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, read_header
 from logstore.content import LogContent
 from logstore.segments.damage import Damage, add_damage
+from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.scan import IDENTITY_BYTES, MAX_VERIFIED_BATCHES, extend_run
 from logstore.segments.segment import Segment, SegmentView
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
-from logstore.segments.walk import Source, damage_of, walk, walk_here
+from logstore.segments.walk import Batch, Source, damage_of, walk, walk_here
 from logstore.steps import LogSteps
 
 MAX_VERIFIED_BYTES = 4 << 20
@@ -351,16 +352,16 @@ class Integrity:
         segment, source = next(iter(self.unchecked.items()))
         layout, found_here = (content.truncations, content.failure), list[Damage]()
         unlocated = [each for each in segment.damage if not each.is_located]
+        largest_timestamp = NO_TIMESTAMP
         with contextlib.closing(walk(segment, content.facts, source, chunk=chunk)) as findings:
             for found in findings:
-                if not isinstance(found, tuple):
-                    yield found
-                elif (damage := damage_of(found)) is None or segment.next_offset <= content.local_start:
-                    yield None
-                else:
+                if isinstance(found, Batch):
+                    largest_timestamp = max(largest_timestamp, found.header.largest_timestamp)
+                damage = damage_of(found) if isinstance(found, tuple) else None
+                if damage is not None and segment.next_offset > content.local_start:
                     add_damage(found_here, damage)
                     self.note_damage(segment, damage)
-                    yield None
+                yield None if isinstance(found, tuple) else found
                 if (content.truncations, content.failure) != layout or segment not in content.segments:
                     self.refresh()
                     return  # the file may be closed; the next scan begins again
@@ -368,12 +369,16 @@ class Integrity:
             del self.unchecked[segment]
         # The earlier findings stay where this walk has none: the cache may hide what the medium has lost.
         for old in segment.damage:
-            is_explained = old in unlocated if source is Source.CACHE else False
+            is_explained = source is Source.CACHE and old in unlocated
             if not is_explained and not any(map(old.overlaps, found_here)):
                 add_damage(found_here, old)
         segment.damage = found_here
         if found_here:
             self._suspects.pop(segment.file, None)  # this walk's own failed reads
+        elif largest_timestamp > segment.largest_timestamp[0]:  # a search by time would pass over a batch
+            with contextlib.suppress(KafkaError):  # new damage, which the segment reports itself
+                segment.rebuild_indexes()
+            content.segments.keep_warm(segment)
         self.refresh()
 
 

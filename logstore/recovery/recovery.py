@@ -25,8 +25,8 @@ from typing import NamedTuple
 import msgspec
 
 from kafkawire.errors import KafkaError
-from kafkawire.records import BatchHeader
-from logstore.checkpoints import read_epochs, write_epochs
+from kafkawire.records import BATCH_OVERHEAD, BatchHeader
+from logstore.checkpoints import have_epochs_checksum, read_epochs, write_epochs
 from logstore.compaction.purges import Purges, stored_purge
 from logstore.compaction.swap import finish_swap
 from logstore.config import LogConfig
@@ -41,9 +41,10 @@ from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.absence import Expected
 from logstore.recovery.checkpoint import read_checkpoint
 from logstore.recovery.resuming import resume
-from logstore.recovery.state import EpochsOfBatches, ProducerReplay
+from logstore.recovery.state import EpochsOfBatches, ProducerReplay, is_refuted
 from logstore.segments.damage import Damage, add_damage
 from logstore.segments.index import CorruptIndexError
+from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
 from logstore.segments.walk import NO_LIMIT, Batch, Found, LogFacts, damage_of, walk_unloaded
@@ -141,6 +142,8 @@ class LogLoader:
         is_trusted = clean and self._load_last(recovery_point)
         first = self._load_closed(NO_LIMIT if is_trusted else synced)
         log.inherited = segments[:] if is_trusted else segments[:first]
+        if known and not have_epochs_checksum(self._storage, self._directory):
+            known = self._unless_refuted(known)
         self._derive_state(known, segments[first].next_offset if is_trusted else segments[first].base_offset)
         if not is_trusted:
             self._recover(first, before_cut)
@@ -190,8 +193,9 @@ class LogLoader:
             is_orphan = any(offset_in_name(name, suffix) not in kept for suffix in SEGMENT_INDEXES)
             if is_orphan or name.endswith(LEFTOVERS):
                 self._storage.remove(f"{self._directory}/{name}")
-        was_missing_before = len(bases) > 1 and expected.was_short(bases[0])
-        return bases[1] if missing is not None or was_missing_before else 0
+        if missing is None and not (len(bases) > 1 and expected.was_short(bases[0])):
+            return 0
+        return next((each.base_offset for each in self._segments[1:] if each.file.size()), bases[-1])
 
     def _open(self, base_offset: int) -> Segment:
         return Segment(
@@ -221,6 +225,17 @@ class LogLoader:
         return len(self._segments) - 1
 
     # State.
+
+    def _unless_refuted(self, known: list[EpochStart]) -> list[EpochStart] | None:
+        """A checkpoint without a checksum, as from Apache Kafka, counts only if the batches agree."""
+        loaded = self._log.inherited
+        is_wrong = is_refuted(self._facts.epochs, self._facts.known_to, loaded, self._segments[len(loaded) :])
+        for segment in self._segments[: min(len(loaded), len(self._segments) - 1)]:
+            segment.release()
+        if not is_wrong:
+            return known
+        self._facts = self._facts._replace(epochs=EpochCache())
+        return None
 
     def _derive_state(self, known: list[EpochStart] | None, end: int) -> None:
         """Get the epochs and the producers of the loaded segments, which end at `end`."""
@@ -265,7 +280,10 @@ class LogLoader:
         self._skip_to_checkpoint(first)
         self._snapshots.remove_after(segments[first].next_offset)
         last = self._count_batches(first)
+        stored = segments[last].entries.stored()
         self._cut_behind(last, before_cut)
+        if self._config.keeps_entries and stored.is_complete and not segments[last].damage:
+            _enter_again(segments[last], stored.end_position)
         if self._config.flush_messages == 1:
             for segment in segments[first:]:
                 _write_again(segment, self._facts.known_to)
@@ -375,7 +393,7 @@ class LogLoader:
         segments, end = self._segments, self._segments[last]
         size = sum(max(0, segment.file.size() - segment.size) for segment in segments[last:])
         lacks_segments = last == len(segments) - 1 and self._expected.lacks_last_segment(end)
-        if size or lacks_segments or end.next_offset < self._facts.known_to:
+        if size or lacks_segments:
             rest = (
                 found
                 for number in range(last, len(segments))
@@ -402,6 +420,15 @@ class LogLoader:
 
 def _offsets_in(names: Sequence[str], suffix: str) -> list[int]:
     return [offset for name in names if (offset := offset_in_name(name, suffix)) is not None]
+
+
+def _enter_again(segment: Segment, position: int) -> None:
+    """Give the recovered batches from `position` on the entries that the last process had not saved."""
+    for at, header in scan_headers(segment.file, position, segment.size):
+        segment.entries.add(
+            at, segment.file.read_at(at, header.size if header.is_control else BATCH_OVERHEAD)
+        )
+    segment.entries.forget_from(segment.size)  # the first batch of this process continues nothing
 
 
 def _write_again(segment: Segment, offset: int) -> None:

@@ -256,10 +256,15 @@ class _Repair:
         return True
 
     def _copy_of(self, found: Found, offset: int) -> RepairSteps[bytes]:
-        """Another replica's batch at `offset`, or no bytes."""
+        """Another replica's batch at `offset`, or no bytes. An entry has all of a transaction marker."""
         content = self._content
+        if isinstance(found, Batch) and found.is_lost and found.control is not None:
+            if read_header(marker := _stand_in(found)) == found.header:
+                return marker
         is_hole = isinstance(found, Damage)
-        is_proof_needed = content.epochs.is_guessed and is_hole
+        # The next epoch may have begun in this hole. Then only a replica that has that epoch knows where.
+        later = content.epochs.starts_within(offset + 1, content.end_offset, 1)
+        is_proof_needed = content.epochs.is_guessed and is_hole and bool(later)
 
         def takes(header: BatchHeader) -> bool:
             if isinstance(found, Batch) and found.has_entry and header == found.header:
@@ -279,7 +284,7 @@ class _Repair:
         while self._copies and read_header(self._copies[0]).next_offset <= offset:
             self._copies.popleft()
         if is_proof_needed or not (self._copies and takes(read_header(self._copies[0]))):
-            proof = (found.end, content.epochs.epoch_at(found.end)) if is_proof_needed else None
+            proof = (later[0].start_offset, later[0].epoch) if is_proof_needed else None
             wanted = Wanted(offset, self._up_to, takes, proof)
             yield wanted
             self._copies = wanted.batches

@@ -8,7 +8,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import chain, islice
 
+from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageFullError
 from logstore.epochs import EpochCache
 from logstore.producers.expiry import ProducerExpiry
@@ -17,11 +19,31 @@ from logstore.producers.replay import load_producers, replay_range
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.damage import Damage
+from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
 from logstore.segments.walk import Found, LogFacts, Source, walk
 from logstore.steps import LogStep, LogSteps
 
 _CHUNK = 256 * 1024
+
+
+def is_refuted(epochs: EpochCache, known_to: int, loaded: Sequence[Segment], others: Sequence[Segment]) -> bool:
+    """Whether a synced batch contradicts an epoch checkpoint that has no checksum. Raises StorageError.
+
+    Epochs never fall, so in the `loaded` segments the batches at their borders stand for all.
+    """
+    borders = [offset for _, start in epochs.entries for offset in (start - 1, start)]
+    for segment in (*loaded, *others):
+        with contextlib.suppress(KafkaError):  # damage refutes nothing
+            batches = scan_headers(segment.file, 0, segment.file.size())
+            if segment in loaded:
+                here = [each for each in borders if segment.base_offset <= each < segment.next_offset]
+                batches = chain.from_iterable(islice(segment.scan(segment.locate(each)), 1) for each in here)
+            for _, header in batches:
+                is_synced = segment.base_offset <= header.base_offset < known_to
+                if is_synced and epochs.contradict(header.base_offset, header.partition_leader_epoch):
+                    return True
+    return False
 
 
 class EpochsOfBatches:
@@ -93,13 +115,10 @@ class ProducerReplay:
 
     def derive(self, segments: Sequence[Segment], end: int) -> LogSteps[ProducerStates]:
         """The state at `end`. It is incomplete too while a transaction index is lost. Raises StorageError."""
-        for segment in segments:
-            if segment.aborted.is_lost:
-                yield from self._load(segments, segment.base_offset)
-                if (yield from self.go_on(segments, min(end, segment.next_offset))).incomplete:
-                    return self.states
-                segment.aborted.is_lost = False
-                yield from self._save_aborted(segment)
+        while lost := [each for each in segments if each.aborted.is_lost and each.base_offset < end]:
+            yield from self._load(segments, lost[0].base_offset)
+            if not (yield from self.go_on(segments, end)).incomplete or lost[0].aborted.is_lost:
+                return self.states
         yield from self._load(segments, end)
         return (yield from self.go_on(segments, end))
 
@@ -120,11 +139,13 @@ class ProducerReplay:
             yield from replay_range(
                 self.states, (segment,), self._facts, start, end, self._expiry, found.append
             )
-            if [each for each in found if segment.aborted.include(each)]:
+            is_rebuilt = segment.aborted.is_lost and start <= segment.base_offset and not self.states.incomplete
+            segment.aborted.is_lost &= not is_rebuilt
+            if [each for each in found if segment.aborted.include(each)] or is_rebuilt:
                 yield from self._save_aborted(segment)
         return self.states
 
     def _save_aborted(self, segment: Segment) -> LogSteps[None]:
         yield from self.until_idle()
-        with contextlib.suppress(StorageFullError):  # the index then has no checksum, and counts as lost
-            segment.file.sync_beside(segment.save_aborted(durable=False))
+        with contextlib.suppress(StorageFullError):  # the next start then rebuilds the index again
+            segment.save_aborted()

@@ -96,13 +96,17 @@ class AbortedTransactions:
         """
         path = path_of(directory, base_offset, ABORTED_INDEX)
         checksum_path = path_of(directory, base_offset, ABORTED_CHECKSUM)
-        storage.remove(checksum_path)
-        if data := self.encode():
-            write_whole(storage, path, data, durable=durable)
-            _save_checksum(storage, checksum_path, data)
-        else:
+        if not (data := self.encode()):
             storage.remove(path)
-        return [path] if data and not durable else []
+            storage.remove(checksum_path)
+            return []
+        if durable:  # a crash must not leave an empty file, which is a valid index
+            write_whole(storage, f"{path}.tmp", data, durable=True)
+            storage.rename(f"{path}.tmp", path)
+        else:
+            write_whole(storage, path, data)
+        _save_checksum(storage, checksum_path, data)
+        return [] if durable else [path]
 
     @classmethod
     def load(

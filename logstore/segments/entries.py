@@ -73,6 +73,8 @@ class StoredEntries(NamedTuple):
 
     is_complete: bool
     recovery_point: int
+    end_position: int = 0
+    """The end of the last entry's batch, in a complete file."""
 
 
 class _ColdError(Exception):
@@ -204,8 +206,11 @@ class Entries:
             if not slots or first != _seal(first[:_BODY], self._seed, 0):
                 return None
             counted, recovery_point = _FIRST_SLOT.unpack_from(first)
-            is_complete = counted == slots and bool(self._valid(read_at, slots - 1, 1))
-            return StoredEntries(is_complete, recovery_point)
+            last = self._valid(read_at, slots - 1, 1) if counted == slots else []
+            if not last or slots == 1:
+                return StoredEntries(bool(last), recovery_point)
+            position, header, _ = _decode(last[0][1])
+            return StoredEntries(True, recovery_point, position + header.size)
 
         return self._reading(read) or StoredEntries(False, 0)
 

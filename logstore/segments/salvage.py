@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from struct import Struct
 
 from kafkawire.errors import KafkaError
@@ -48,11 +49,19 @@ def find_successor(file: File, position: int, end: int, *, after: int, limit: in
             return start
         position, fills_file = start, stop == end
     found = find_valid_batch(file, position, end, after=after, limit=limit)
+    while found is not None and not _is_followed(file, found, end):
+        found = find_valid_batch(file, found, end, after=after, limit=limit)
     if found is not None and fills_file:
         # A corrupt length may lead to the file's end by chance. Then the real batches end there too.
         is_real = any(at + header.size == end for at, header in scan_valid(file, found, end))
         return found if is_real else None
     return found
+
+
+def _is_followed(file: File, position: int, end: int) -> bool:
+    """Whether a header or the end comes right behind a batch. A record goes on behind its value."""
+    batch_ends = (stop for _, stop, _, _ in islice(_run_from(file, position), 1))
+    return any(stop == end or file.read_at(stop + _MAGIC_AT, 1) == _MAGIC for stop in batch_ends)
 
 
 def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:

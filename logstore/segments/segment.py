@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
 from logstore.disk.files import LOG, OFFSET_INDEX, path_of
 from logstore.disk.storage import StorageError
@@ -209,9 +209,9 @@ class Segment:
             self._storage.remove(self.path(OFFSET_INDEX))
             self.may_have_index = False
 
-    def save_aborted(self, *, durable: bool = True) -> list[str]:
-        """Write the transaction index; returns the paths to sync. Raises StorageError."""
-        return self.aborted.save(self._storage, self._directory, self.base_offset, durable=durable)
+    def save_aborted(self) -> None:
+        """Write the transaction index durably. Raises StorageError."""
+        self.aborted.save(self._storage, self._directory, self.base_offset)
 
     def saving(self) -> Callable[[], list[str]]:
         """As `save` for a roll, as work for a thread. No batch may be added until the work is done."""
@@ -240,7 +240,7 @@ class Segment:
         for at, header in last:
             indexes.add_unindexed(at, header.size, header.next_offset, header.largest_timestamp)
         if not position:
-            self.first_timestamp = NO_TIMESTAMP
+            self.first_timestamp, self.aborted = NO_TIMESTAMP, AbortedTransactions()
         self.size, self.next_offset = position, offset
         self._start_recent(offset)
         self.aborted.truncate(offset)
@@ -553,7 +553,9 @@ class Segment:
         """Run a lookup. If the lookup finds a wrong index entry, rebuild the indexes and try once more."""
         try:
             return look_up()
-        except CorruptIndexError:
+        except CorruptIndexError as error:
+            if self.file.is_suspect:  # a failed read is no evidence against the index
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, str(error)) from error
             self.rebuild_indexes()
             return look_up()
 

@@ -185,6 +185,11 @@ class SegmentFile:
         """Have other files of the segment synced soon. Raises StorageError."""
         self._files.sync_soon(self._files.storage, paths)
 
+    @property
+    def is_suspect(self) -> bool:
+        """Whether `report_damage` was called, and the scrubber has not begun to verify the file."""
+        return self in self._files.suspects
+
     def report_damage(self) -> None:
         """Have the file verified, because a read or a checksum has failed. Any thread may call."""
         self._files.suspects[self] = None

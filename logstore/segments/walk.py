@@ -154,12 +154,15 @@ def _anchor_before(segment: Segment, offset: int) -> tuple[int, int]:
     """The position and the offset of a batch that begins at or before `offset`."""
     anchors = [(0, segment.base_offset)]
     anchors += ((each.end_position, each.end) for each in segment.damage if each.end <= offset)
-    with contextlib.suppress(KafkaError):  # then the walk begins earlier, and meets the damage
-        position = segment.position_before(offset)
-        if position and not segment.is_damaged_at(position):
-            header = read_header(segment.file.read_at(position, BATCH_OVERHEAD))
-            if segment.base_offset < header.base_offset <= header.last_offset:
-                anchors.append((position, header.base_offset))
+    with contextlib.suppress(KafkaError):  # without an index, the walk begins earlier
+        index, distance = segment.indexes.offsets, 1
+        entry = index.floor(offset - 1)
+        while entry.position > max(anchors)[0]:
+            header = _header_of(memoryview(segment.file.read_at(entry.position, BATCH_OVERHEAD)))
+            is_confirmed = header is not None and header.last_offset == entry.last_offset
+            if header is not None and is_confirmed and not segment.is_damaged_at(entry.position):
+                return entry.position, header.base_offset
+            entry, distance = index.floor_position(max(0, entry.position - distance)), 4 * distance + NEAR
     return max(anchors)
 
 

@@ -16,6 +16,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.erasure import Deadline
 from logstore.log import Log, Origin
 from logstore.steps import run
+from tests.rotten_logs import repair, verify_all
 from tests.served_logs import take_step
 
 NOW_MS = 1_700_000_000_000
@@ -159,11 +160,11 @@ def test_deleted_records_that_are_copied_back_get_a_new_deadline(memory, is_repa
     original = log.read(5, 10**6, up_to=END).bytes()
     run(log.erasure.erase(5, END))
     if is_repair:
-        log.integrity.damaged[0] = 0
-        with log.repairing(END, 1 << 16) as repair:
-            run(repair.copy())
-            run(repair.add(original, END))
-            run(repair.finish())
+        first = log.view.segments[0].file.path
+        memory.flip_bit(first, 8 * (log.read(5, 1, up_to=END).position + 30))
+        log.integrity.mark_all_unchecked()
+        verify_all(log, run)
+        assert repair(log, prepared(MemoryStorage(random.Random(0)), 5), run)
     else:
         log.truncate_to(3)
         log.append_as_follower(original)

@@ -12,6 +12,8 @@ from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
+from logstore.steps import run
+from tests.rotten_logs import repair_all
 
 CONFIG = LogConfig(segment_bytes=400)
 END = 20
@@ -60,9 +62,12 @@ def spoil_an_epoch(folder: Path) -> None:
         file.write(batch(2, epoch=9))
 
 
-def scrubbed(folder: Path) -> Log:
-    log = opened(folder, recovery_point=END, clean=True)
-    assert offsets_in(log) == list(range(END))
+def repaired(folder: Path, **keywords: int) -> Log:
+    log, source = opened(folder, **keywords), opened(folder.with_name("source"))
+    for offset in range(END):
+        source.append_as_follower(batch(offset), gaps=False)
+    repair_all(log, source, run)
+    assert offsets_in(log)[:3] == [0, 1, 2]
     return log
 
 
@@ -75,8 +80,8 @@ def scrubbed(folder: Path) -> Log:
         (None, without_its_last_segment),
         (None, lambda folder: opened(folder, LogConfig(segment_bytes=400, flush_messages=1))),
         (tear, opened),
-        (spoil_an_epoch, scrubbed),
-        (spoil_an_epoch, lambda folder: opened(folder, recovery_point=3)),
+        (spoil_an_epoch, lambda folder: repaired(folder, recovery_point=END, clean=True)),
+        (spoil_an_epoch, lambda folder: repaired(folder, recovery_point=3)),
     ],
 )
 def test_the_other_name_of_a_segment_keeps_its_bytes(

@@ -201,7 +201,7 @@ def test_scrubbing_leaves_nothing_in_the_cache(monkeypatch: pytest.MonkeyPatch) 
     cold = ColdLog(monkeypatch)
     cold.log.integrity.mark_all_unchecked()
     cold.take(cold.log.integrity.scrub(10_000))
-    assert (cold.waits, cold.cache.pages[FIRST_SEGMENT], cold.log.integrity.damaged) == (0, set(), {})
+    assert (cold.waits, any(cold.cache.pages.values()), cold.log.integrity.damaged) == (0, False, {})
 
 
 def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> None:

@@ -16,7 +16,6 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage, StorageError
 from logstore.log import Log
-from logstore.recovery.epoch_evidence import observe_in_steps
 from logstore.steps import run
 
 OpenLog = Callable[..., Log]
@@ -187,7 +186,8 @@ def test_no_other_thread_opens_a_segment(open_log: OpenLog) -> None:
     fill(log, 6)
     segments = log.view.segments
     thread_steps = 0
-    for step in observe_in_steps(segments, log._content.epochs):
+    log.integrity.mark_all_unchecked()
+    for step in log.integrity.scrub(1000):
         if step is not None:
             before = [segment.file.held for segment in segments]
             step()

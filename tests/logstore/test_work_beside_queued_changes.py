@@ -15,6 +15,7 @@ from logstore.log import Busy, Log, Origin
 from logstore.remote.offloading import DueSegments
 from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
+from tests.rotten_logs import answer, repair
 from tests.served_logs import finish_changes, queued_jobs, serve, sync, take_step, when_ready
 
 CONFIG = LogConfig(segment_bytes=400, keeps_manifest=True, retention_ms=-1)
@@ -60,11 +61,12 @@ def queue_roll(log: Log) -> None:
     assert isinstance(log.append_as_leader(PLAIN, 0, 1), Busy)
 
 
-def copy_from(source: Log, repair) -> None:
-    run(repair.copy())
-    while (offset := repair.next_offset) < repair.up_to:
-        got = source.read(offset, 9999, up_to=repair.up_to)
-        run(repair.add(got.bytes(), got.next_offset, source.integrity.aborted(offset, got.next_offset)))
+def taking(log: Log):
+    def do_all(steps) -> None:
+        for step in steps:
+            take_step(log, step)
+
+    return do_all
 
 
 def without_new_segments(steps, storage: MemoryStorage):
@@ -84,12 +86,7 @@ def test_a_repair_does_not_repeat_a_queued_roll() -> None:
     storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
     find_damage(log)
     queue_roll(log)
-    for step in log.prepare_repair():
-        take_step(log, step)
-    with log.repairing(3, 1000) as repair:
-        copy_from(source, repair)
-        for step in repair.finish():
-            take_step(log, step)
+    assert repair(log, source, taking(log))
     assert (log.segment_count, log.integrity.damaged) == (2, {})
 
 
@@ -98,13 +95,12 @@ def test_a_repair_of_the_active_segment_rolls_in_steps_for_a_thread() -> None:
     log = written(opened(storage), PLAIN, PLAIN, PLAIN)
     storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
     find_damage(log)
-    steps, names = log.prepare_repair(), storage.list("t-0")
+    steps, names = log.repair_segment(0, 1000), storage.list("t-0")
     first = next(steps)
     assert storage.list("t-0") == names
     take_step(log, first)
-    for step in steps:
-        take_step(log, step)
-    assert (log.segment_count, list(log.prepare_repair())) == (2, [])
+    assert not answer(steps, [], taking(log))
+    assert log.segment_count == 2
 
 
 def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None:
@@ -117,13 +113,13 @@ def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None
         log, steps = opened(storage, synced=3), 0
         find_damage(log)
         assert log.producers.incomplete
-        with log.repairing(6, 1000) as repair:
-            copy_from(source, repair)
-            for steps, step in enumerate(without_new_segments(repair.finish(), storage)):
-                if steps == rolls_at:
-                    queue_roll(log)
-                    next(queued_jobs(log))  # a thread has the roll's files to write
-                take_step(log, step)
+        assert answer(log.repair_segment(0, 1000), [source], taking(log))
+        for steps, step in enumerate(without_new_segments(log.lift_bar(), storage)):
+            if steps == rolls_at:
+                assert isinstance(log.append_as_follower(build_batch([(1, None, bytes(60))], base_offset=6, leader_epoch=0)), Busy)
+                next(queued_jobs(log))  # a thread has the roll's files to write
+            take_step(log, step)
+        assert not log.is_barred
         found = opened(storage, synced=written(log, PLAIN).end_offset)
         assert found.aborted_transactions(0, 6) == [(7, 1), (8, 3)], rolls_at
         if rolls_at > steps:

@@ -26,6 +26,7 @@ from tests.rotten_logs import (
     DIRECTORY,
     NOW_MS,
     SMALL,
+    WITH_ENTRIES,
     DoAll,
     Replica,
     append,
@@ -33,6 +34,7 @@ from tests.rotten_logs import (
     clean_all,
     filled,
     repair,
+    repair_all,
     verify_all,
 )
 
@@ -40,7 +42,11 @@ LISTED = replace(SMALL, keeps_manifest=True)
 LISTED_COMPACTED = replace(COMPACTED, keeps_manifest=True)
 MANIFEST_PATH = f"{DIRECTORY}/{MANIFEST}"
 LATER_MS = NOW_MS + 2 * SMALL.retention_ms
-either_policy = pytest.mark.parametrize("config", [LISTED, LISTED_COMPACTED], ids=["delete", "compact"])
+either_policy = pytest.mark.parametrize(
+    "config",
+    [LISTED, LISTED_COMPACTED, WITH_ENTRIES, replace(WITH_ENTRIES, cleanup_policy="compact")],
+    ids=["delete", "compact", "delete with entries", "compact with entries"],
+)
 
 
 def bases(log: Log) -> list[int]:
@@ -48,6 +54,7 @@ def bases(log: Log) -> list[int]:
 
 
 def sync(log: Log) -> None:
+    log.prepare_periodic_sync()
     for file in log.files_to_sync():
         file.sync()
     log.synced_to(log.end_offset)
@@ -108,10 +115,8 @@ def test_no_lost_file_goes_unnoticed(do_all: DoAll, config: LogConfig, how: str)
         if log.end_offset < end:  # the broker compares the end with its recovery point
             assert healthy.segments()[-1] in paths
             continue
-        while log.integrity.damaged:
-            repair(log, healthy.log, do_all)
-        verify_all(log, do_all)
-        assert not log.integrity.damaged, (paths, size)
+        repair_all(log, healthy.log, do_all)
+        assert not log.integrity.is_suspect, (paths, size)
         assert batches_of(log) == batches_of(healthy.log)
         assert log.aborted_transactions(0, end) == healthy.log.aborted_transactions(0, end), (paths, size)
 
@@ -133,7 +138,7 @@ def test_a_lost_start_is_a_hole_until_its_repair(
         log = start()
         assert (log.start_offset, log.end_offset) == (log_start, healthy.log.end_offset)
         assert log.integrity.damaged
-    repair(log, healthy.log, do_all)
+    repair_all(log, healthy.log, do_all)
     assert batches_of(log) == batches_of(healthy.log)
 
 
@@ -162,7 +167,7 @@ def test_the_epochs_that_a_repair_has_restored_survive_a_kill(do_all: DoAll) -> 
     start = stop(harmed, "killed after a sync")
     for path in (f"{DIRECTORY}/{LEADER_EPOCHS}", *harmed.segments()[:3]):
         harmed.storage.remove(path)
-    repair(start(), healthy.log, do_all)
+    repair_all(start(), healthy.log, do_all)
     log = start()
     assert log.epoch_starts(0, log.end_offset, 9) == healthy.log.epoch_starts(0, log.end_offset, 9)
 
@@ -208,7 +213,7 @@ def test_a_hole_expires_only_with_a_later_segment(lost: int) -> None:
     replica.storage.remove(replica.segments()[lost])
     log = start()
     log.config = replace(LISTED, retention_ms=0)
-    assert log.apply_retention(NOW_MS + lost + 5, log.end_offset) == 0
+    assert log.apply_retention(NOW_MS + lost + 5, log.end_offset) == lost
     assert log.apply_retention(LATER_MS, log.end_offset, at_most=1) == 2
     assert log.start_offset >= third
     assert not log.integrity.damaged
@@ -295,10 +300,13 @@ BOTH = replace(LISTED, cleanup_policy="compact,delete")
 
 @either_change
 @pytest.mark.parametrize("loses_power", [False, True])
-def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, loses_power: bool) -> None:
+@pytest.mark.parametrize("keeps_entries", [False, True])
+def test_a_stop_at_any_operation_raises_no_alarm(
+    do_all: DoAll, change: str, loses_power: bool, keeps_entries: bool
+) -> None:
     for operations in itertools.count(step=stride()):
         storage, is_done = PowerLossStorage(random.Random(operations)), False
-        (replica,) = filled(BOTH, storage=storage)
+        (replica,) = filled(replace(BOTH, keeps_entries=keeps_entries), storage=storage)
         sync(replica.log)
         storage.lose_power_after(operations)
         with contextlib.suppress(PowerLossError):
@@ -309,8 +317,10 @@ def test_a_stop_at_any_operation_raises_no_alarm(do_all: DoAll, change: str, los
         else:
             storage.kill()
         log = replica.open(recovery_point=replica.log.recovery_point)
+        if loses_power and log.torn_at is not None:
+            log.truncate_to(log.torn_at)
         verify_all(log, do_all)
-        assert not log.integrity.damaged, operations
+        assert not log.integrity.is_suspect, operations
         assert loses_power or log.recovered is None, operations
         if is_done:
             break
@@ -336,10 +346,10 @@ def test_a_log_begins_its_manifest_at_the_feature_level_and_keeps_it_current() -
     sync(log)
     assert not replica.storage.exists(MANIFEST_PATH)
     log.config = LISTED
-    assert log.has_unsynced_closed_segments
+    assert log.prepare_periodic_sync()
     sync(log)
     assert replica.storage.exists(MANIFEST_PATH)
-    assert not log.has_unsynced_closed_segments
+    assert not log.prepare_periodic_sync()
     log = stop(replica, "clean")()  # without the level, as under controllers that were restored
     log.apply_retention(LATER_MS, 15)
     assert replica.open().integrity.damaged == {}
@@ -398,7 +408,7 @@ def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
     harmed.storage.remove(harmed.segments()[1])
     harmed.reopen()
     assert run(harmed.log.offset_for_time(NOW_MS + missing - 1, up_to=end))
-    with pytest.raises(KafkaError, match=f"from offset {missing} are missing"):
+    with pytest.raises(KafkaError, match=f"offset {missing} is damaged"):
         run(harmed.log.offset_for_time(NOW_MS + missing, up_to=end))
 
 

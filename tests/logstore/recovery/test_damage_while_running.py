@@ -7,20 +7,22 @@ from collections.abc import Callable
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.config import LogConfig
 from logstore.disk.storage import StorageError
 from logstore.log import Log
 from logstore.moving import ShortSegmentError
-from logstore.recovery import removed_files
-from logstore.steps import run
+from logstore.steps import guarded, run
 from tests.rotten_logs import (
     COMPACTED,
     NOW_MS,
     SMALL,
+    WITH_ENTRIES,
     DoAll,
     Replica,
     append,
     batches_of,
     filled,
+    readable,
     repair,
     verify_all,
 )
@@ -123,23 +125,23 @@ def test_a_read_that_fails_once_leaves_no_damage_unverified(do_all: DoAll) -> No
 
 @pytest.mark.parametrize("number", [0, -1])
 @pytest.mark.parametrize("is_flipped", [False, True])
-def test_damage_by_failed_reads_ends_when_the_segment_verifies(
+def test_damage_by_failed_reads_ends_when_the_disk_works_again(
     do_all: DoAll, number: int, is_flipped: bool
 ) -> None:
     harmed, _ = running()
-    integrity = harmed.log.integrity
+    integrity, base_offset = harmed.log.integrity, base_of(harmed, number)
     if is_flipped:
         harm(harmed, "flip", number)
     harm(harmed, "bad sector", number)
     integrity.mark_all_unchecked()
     for _ in range(2):
         verify_all(harmed.log, do_all)
-        assert list(integrity.damaged) == [base_of(harmed, number)]
-        assert not integrity.needs_scrub
-        integrity.retry_failed_reads()
+        assert not repair(harmed.log, [], do_all)
+        assert list(integrity.damaged) == [base_offset]
     harmed.storage.fail_reads(0)
+    repair(harmed.log, [], do_all)
     verify_all(harmed.log, do_all)
-    assert bool(integrity.damaged) == integrity.is_suspect == is_flipped
+    assert [each[:2] for each in integrity.ranges] == [(base_offset, base_offset + 1)] * is_flipped
 
 
 def test_a_truncation_fails_rather_than_drop_unreadable_batches() -> None:
@@ -165,37 +167,32 @@ def test_a_missing_file_does_not_stop_retention() -> None:
     assert harmed.log.apply_retention(NOW_MS, harmed.log.end_offset) == 2
 
 
-def test_a_removed_file_that_is_open_is_written_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(removed_files, "_CHUNK", 50)
+def test_a_removed_file_that_is_open_is_written_again(do_all: DoAll) -> None:
     harmed, healthy = running()
     integrity = harmed.log.integrity
-    harm(harmed, "remove", -1)
-    assert integrity.check_file(integrity._content.segments.active)
-    for step in integrity.scrub(1000):
-        if step is not None:
-            step()
+
+    def append_to_both() -> None:
         if harmed.log.end_offset < 36:  # more than the segment takes
             for replica in (harmed, healthy):
                 append(replica.log, 2, 2)
+
+    harm(harmed, "remove", -1)
+    assert integrity.check_file(integrity._content.segments.active)
+    assert repair(harmed.log, [], lambda steps: do_all(guarded(steps, append_to_both)))
     harmed.close_cleanly()
     harmed.reopen()
     assert batches_of(harmed.log) == batches_of(healthy.log)
 
 
-@pytest.mark.parametrize("byte", [9, 70])
-def test_readable_from_gives_an_offset_behind_the_damage(do_all: DoAll, byte: int) -> None:
-    """Byte 70 lies in the records. Byte 9 is part of the batch's length, whose loss hides later batches."""
-    harmed, healthy = running()
+@pytest.mark.parametrize("config", [SMALL, WITH_ENTRIES])
+@pytest.mark.parametrize("byte", [7, 9, 15, 70], ids=["offset", "length", "epoch", "record"])
+def test_damage_costs_only_its_range(do_all: DoAll, config: LogConfig, byte: int) -> None:
+    harmed, healthy = running(config)
     log, second = harmed.log, base_of(harmed, 1)
     harmed.storage.flip_bit(harmed.segments()[1], 8 * byte)
     log.integrity.mark_all_unchecked()
     verify_all(log, do_all)
-    readable = log.integrity.readable_from()
-    if byte == 70:
-        assert readable == second + 1
-    else:
-        assert second < readable <= base_of(harmed, 2)
-    for replica in (harmed, healthy):
-        replica.log.request_start(readable)
-    assert batches_of(log) == batches_of(healthy.log)
-    assert log.integrity.readable_from() is None
+    assert [each[:2] for each in log.integrity.ranges] == [(second, second + 1)]
+    assert readable(log) == {offset: data for offset, data in readable(healthy.log).items() if offset != second}
+    log.request_start(second + 1)
+    assert log.integrity.ranges == []

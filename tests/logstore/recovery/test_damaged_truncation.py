@@ -10,15 +10,17 @@ import random
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.segments.segment_files import SegmentFile
-from tests.rotten_logs import NOW_MS, DoAll, Replica, batches_of, filled, repair, verify_all
+from tests.rotten_logs import NOW_MS, DoAll, Replica, batches_of, filled, repair_all, verify_all
 
-CONFIG = LogConfig(segment_bytes=1100, index_interval_bytes=250)
+CONFIG = LogConfig(segment_bytes=1100, index_interval_bytes=250, checksums_epochs=True)
+either_format = pytest.mark.parametrize("keeps_entries", [False, True])
 FLIPPED_BITS = {
     "lower or higher offset": 8 * 7 + 1,
     "much higher offset": 8 * 6,
@@ -29,9 +31,9 @@ FLIPPED_BITS = {
 }
 
 
-def synced_pair(*, restarts: bool) -> tuple[Replica, Replica]:
+def synced_pair(*, restarts: bool, keeps_entries: bool = False) -> tuple[Replica, Replica]:
     """Two equal logs. After a restart, the first log has no positions of batches in memory."""
-    harmed, healthy = filled(CONFIG, CONFIG)
+    harmed, healthy = filled(replace(CONFIG, keeps_entries=keeps_entries), CONFIG)
     harmed.close_cleanly()
     harmed.reopen()
     if not restarts:
@@ -76,10 +78,7 @@ def check_repair(harmed: Replica, healthy: Replica, end: int, do_all: DoAll, the
     assert log.end_offset == end
     log.append_as_follower(b"".join(whole[end:]))
     log.integrity.mark_all_unchecked()
-    verify_all(log, do_all)
-    if log.integrity.damaged:
-        do_all(log.prepare_repair())
-        repair(log, healthy.log, do_all)
+    repair_all(log, healthy.log, do_all)
     assert batches_of(log) == whole
     assert log.aborted_transactions(0, len(whole)) == healthy.log.aborted_transactions(0, len(whole))
     assert [log.epoch_at(offset) for offset in range(end)] == [healthy.log.epoch_at(n) for n in range(end)]
@@ -88,11 +87,12 @@ def check_repair(harmed: Replica, healthy: Replica, end: int, do_all: DoAll, the
 @pytest.mark.parametrize("then", ["go on", "stop", "kill"])
 @pytest.mark.parametrize("field", FLIPPED_BITS)
 @pytest.mark.parametrize("restarts", [False, True])
+@either_format
 def test_a_truncation_keeps_the_offsets_of_a_corrupt_batch(
-    do_all: DoAll, restarts: bool, field: str, then: str
+    do_all: DoAll, keeps_entries: bool, restarts: bool, field: str, then: str
 ) -> None:
     for end, corrupt in [(n, n - distance) for n in (4, 15, 25) for distance in (3, 2, 1, 0)]:
-        harmed, healthy = synced_pair(restarts=restarts)
+        harmed, healthy = synced_pair(restarts=restarts, keeps_entries=keeps_entries)
         path, position = place_of(healthy.log, corrupt)
         harmed.storage.flip_bit(path, 8 * position + FLIPPED_BITS[field])
         harmed.log.truncate_to(end)
@@ -103,10 +103,11 @@ def test_a_truncation_keeps_the_offsets_of_a_corrupt_batch(
 @pytest.mark.parametrize("is_known", [False, True])
 @pytest.mark.parametrize("extra_bytes", [0, 70])
 @pytest.mark.parametrize("missing_from", [10, 13, 14])
+@either_format
 def test_a_truncation_keeps_the_offsets_of_a_hole(
-    do_all: DoAll, missing_from: int, extra_bytes: int, is_known: bool, then: str
+    do_all: DoAll, keeps_entries: bool, missing_from: int, extra_bytes: int, is_known: bool, then: str
 ) -> None:
-    harmed, healthy = synced_pair(restarts=True)
+    harmed, healthy = synced_pair(restarts=True, keeps_entries=keeps_entries)
     path, position = place_of(healthy.log, missing_from)
     assert path == place_of(healthy.log, 15)[0]
     harmed.storage.open(path).truncate(position + extra_bytes)
@@ -124,7 +125,7 @@ def test_a_truncation_keeps_the_intact_batches_behind_damage(field: str) -> None
     path, position = place_of(healthy.log, 1)
     harmed.storage.flip_bit(path, 8 * position + FLIPPED_BITS[field])
     harmed.log.truncate_to(3)
-    assert harmed.log.integrity.salvage(2).bytes() == batches_of(healthy.log)[2]
+    assert harmed.log.read(2, 1, up_to=3).bytes() == batches_of(healthy.log)[2]
 
 
 def test_a_truncation_behind_damage_removes_the_whole_batch_of_its_offset() -> None:

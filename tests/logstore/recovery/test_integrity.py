@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable
 
 import pytest
-from hypothesis import assume, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -15,7 +15,8 @@ from kafkawire.records import build_batch, headers, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
-from logstore.recovery.repair import RepairAborted
+from logstore.recovery.repair import RepairAborted, Wanted
+from logstore.steps import guarded
 from tests.counted_calls import calls_of
 from tests.rotten_logs import (
     COMPACTED,
@@ -23,8 +24,10 @@ from tests.rotten_logs import (
     DIRECTORY,
     NOW_MS,
     SMALL,
+    WITH_ENTRIES,
     DoAll,
     Replica,
+    answer,
     append,
     batches_of,
     clean_all,
@@ -35,31 +38,22 @@ from tests.rotten_logs import (
 )
 
 
+@pytest.mark.parametrize("config", [SMALL, WITH_ENTRIES])
 @given(data=st.data())
-def test_no_flipped_bit_is_read_and_each_is_repaired(do_all: DoAll, data: st.DataObject) -> None:
-    rotten, healthy = filled(SMALL, SMALL)
+def test_no_flipped_bit_is_read_and_each_is_repaired(
+    do_all: DoAll, config: LogConfig, data: st.DataObject
+) -> None:
+    rotten, healthy = filled(config, config)
     wanted = batches_of(healthy.log)
     aborted = rotten.log.aborted_transactions(0, rotten.log.end_offset)
     rotten.close_cleanly()
     path = data.draw(st.sampled_from(rotten.segments()))
     size = rotten.storage.open(path).size()
     bit = data.draw(st.integers(0, 8 * size - 1))
-    # Nothing can cross-check the base offset of the newest batch.
-    assume(path != rotten.segments()[-1] or not 0 <= bit // 8 - (size - len(wanted[-1])) < 8)
     rotten.storage.flip_bit(path, bit)
     rotten.reopen()
     log = rotten.log
-    if log.recovered is not None:
-        # A corrupt tail is detected at once and refetched like missing records.
-        assert batches_of(log) == wanted[: len(batches_of(log))]
-        return
-    starts = [position for position, _ in headers(healthy.storage.open(path).read_at(0, size))]
-    if any(start + 12 <= bit // 8 < start + 16 for start in starts):
-        # A corrupt leader epoch is corrected from the neighbouring batches.
-        assert batches_of(log) == wanted
-        verify_all(log, do_all)
-        assert not log.integrity.damaged
-        return
+    assert log.recovered is None
     if data.draw(st.booleans(), label="read first"):
         with pytest.raises(KafkaError) as refused:
             assert batches_of(log) == wanted, "a corrupt batch was served"
@@ -79,17 +73,6 @@ def test_no_flipped_bit_is_read_and_each_is_repaired(do_all: DoAll, data: st.Dat
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith((".cleaned", ".swap"))]
 
 
-def test_uncommitted_records_are_not_repaired(do_all: DoAll) -> None:
-    rotten, healthy = filled(SMALL, SMALL)
-    rot(rotten, rotten.segments()[1], 70)
-    verify_all(rotten.log, do_all)
-    (base_offset,) = rotten.log.integrity.damaged
-    with pytest.raises(RepairAborted):
-        repair(rotten.log, healthy.log, do_all, high_watermark=base_offset + 1)
-    repair(rotten.log, healthy.log, do_all)
-    assert batches_of(rotten.log) == batches_of(healthy.log)
-
-
 def test_a_damaged_active_segment_is_rolled_before_its_repair(do_all: DoAll) -> None:
     config = LogConfig(index_interval_bytes=150)
     rotten, healthy = filled(config, config)
@@ -97,12 +80,8 @@ def test_a_damaged_active_segment_is_rolled_before_its_repair(do_all: DoAll) -> 
     log = rotten.log
     verify_all(log, do_all)
     append(log, COUNT, 3)
-    with pytest.raises(RepairAborted):
-        repair(log, healthy.log, do_all, high_watermark=healthy.log.end_offset)
-    assert log.segment_count == 2, "later appends must not keep the segment uncommitted"
-    healthy.log.append_as_follower(log.read(log.end_offset - 1, 400, up_to=log.end_offset).bytes())
-    append(log, COUNT + 1, 3)
-    repair(log, healthy.log, do_all, high_watermark=healthy.log.end_offset)
+    repair(log, healthy.log, do_all)
+    assert log.segment_count == 2
     assert batches_of(log)[:-1] == batches_of(healthy.log)
 
 
@@ -111,13 +90,13 @@ def test_a_source_that_is_damaged_as_well_repairs_nothing(do_all: DoAll) -> None
     for replica in (rotten, other):
         rot(replica, replica.segments()[0], 70)
     verify_all(rotten.log, do_all)
-    with pytest.raises(KafkaError, match="damaged"):
-        repair(rotten.log, other.log, do_all)
-    with rotten.log.repairing(rotten.log.end_offset, 1000) as work:
-        do_all(work.copy())
-        damaged = other.storage.open(other.segments()[0])
-        with pytest.raises(KafkaError, match="no valid batch"):
-            do_all(work.add(damaged.read_at(0, damaged.size()), work.up_to))
+    assert not repair(rotten.log, other.log, do_all)
+    damaged = other.storage.open(other.segments()[0])
+    for step in rotten.log.repair_segment(0, 1000):
+        if isinstance(step, Wanted):
+            assert not step.offer(damaged.read_at(0, damaged.size()))
+        elif step is not None:
+            step()
     assert rotten.log.integrity.damaged
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
 
@@ -128,16 +107,18 @@ def test_a_truncation_or_retention_aborts_a_repair(do_all: DoAll, change: str) -
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
     verify_all(log, do_all)
-    with log.repairing(log.end_offset, 1000) as work:
-        do_all(work.copy())
+
+    def change_once_it_writes() -> None:
+        if not rotten.storage.exists(rotten.segments()[0] + ".cleaned"):
+            return
         if change == "truncate":
             log.truncate_to(COUNT // 2)
         else:
             log.request_start(COUNT // 2)
             log.apply_retention(NOW_MS, log.end_offset)
-        got = healthy.log.read(work.next_offset, 300, up_to=work.up_to)
-        with pytest.raises(RepairAborted):
-            do_all(work.add(got.bytes(), got.next_offset))
+
+    with pytest.raises(RepairAborted):
+        answer(log.repair_segment(0, 1000), [healthy.log], lambda steps: do_all(guarded(steps, change_once_it_writes)))
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
 
 
@@ -222,9 +203,6 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(
     log = replica.log
     if was_scrubbed:
         verify_all(log, do_all)
-        log.integrity.damaged.clear()
-    else:
-        del log.integrity.unchecked[log.read(second, 400, up_to=log.end_offset).file]
     with pytest.raises(KafkaError, match="damaged"):
         log.read(second - 1, 400, up_to=log.end_offset)
     assert list(log.integrity.damaged) == [first]
@@ -274,8 +252,7 @@ def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll)
     replica.reopen()
     log = replica.log
     steps = iter(log.integrity.scrub(100))
-    while log.integrity.unchecked and next(iter(log.integrity.unchecked.values())).next_offset < COUNT // 2:
-        step = next(steps)
+    for step in itertools.islice(steps, COUNT):
         if step is not None:
             step()
     log.truncate_to(COUNT // 4)
@@ -308,7 +285,7 @@ def test_a_repair_that_restores_aborted_records_also_restores_their_index_entrie
 
 
 def test_a_compacted_log_keeps_no_own_batch_from_before_the_damage(do_all: DoAll) -> None:
-    """The other replica may have purged the tombstone of a record in such a batch."""
+    """The other replica has purged the damaged tombstone of a record in such a batch."""
     replicas = [Replica(COMPACTED), Replica(COMPACTED)]
     for replica in replicas:
         for number in range(12):
@@ -318,7 +295,7 @@ def test_a_compacted_log_keeps_no_own_batch_from_before_the_damage(do_all: DoAll
     rotten, healthy = replicas
     clean_all(healthy, do_all)
     assert not any(b"gone" in data for data in batches_of(healthy.log))
-    rot(rotten, rotten.segments()[0], 200)
+    rot(rotten, rotten.segments()[0], rotten.log.read(1, 1, up_to=2).position + 65)
     verify_all(rotten.log, do_all)
     repair(rotten.log, healthy.log, do_all)
     assert not any(b"gone" in data for data in batches_of(rotten.log))
@@ -358,14 +335,15 @@ def test_an_unfinished_copy_of_a_purged_log_is_not_repaired(do_all: DoAll) -> No
 
 def test_a_repaired_segment_reaches_the_next_segment(do_all: DoAll) -> None:
     """Recovery would treat a gap as unwritten data and drop everything after it."""
-    rotten, healthy = filled(SMALL, SMALL)
+    rotten, healthy = filled(COMPACTED, COMPACTED)
     rot(rotten, rotten.segments()[0], 70)
     verify_all(rotten.log, do_all)
-    with rotten.log.repairing(rotten.log.end_offset, 1000) as work:
-        do_all(work.copy())
-        do_all(work.add(b"", work.up_to))
-        do_all(work.finish())
-    rest = batches_of(healthy.log)[work.up_to :]
+    for step in rotten.log.replace_compacted(1000):
+        if isinstance(step, Wanted):
+            assert step.offer(b"")
+            rest = batches_of(healthy.log)[step.up_to :]
+        elif step is not None:
+            step()
     assert batches_of(rotten.log)[-len(rest) :] == rest
     rotten.log.close(clean=False)
     opened = Log.open(rotten.storage, DIRECTORY, SMALL, now_ms=NOW_MS)
@@ -378,8 +356,7 @@ def test_a_repair_refuses_a_batch_of_another_leader_epoch(do_all: DoAll) -> None
         append(other.log, number, 5)
     rot(rotten, rotten.segments()[0], 70)
     verify_all(rotten.log, do_all)
-    with pytest.raises(KafkaError, match="no valid batch"):
-        repair(rotten.log, other.log, do_all)
+    assert not repair(rotten.log, other.log, do_all)
 
 
 def test_a_range_too_large_for_one_segment_is_not_repaired(do_all: DoAll) -> None:
@@ -396,16 +373,23 @@ def test_a_range_too_large_for_one_segment_is_not_repaired(do_all: DoAll) -> Non
 
 
 def test_a_replica_that_began_at_its_leaders_start_offset_repairs_one_segment(
-    open_log: Callable[..., Log],
+    open_log: Callable[..., Log], do_all: DoAll
 ) -> None:
     """Copying all earlier segments too, as for a compacted log, fails above 2 GiB."""
     log = open_log(segment_bytes=100)
     log.reset_to(100)
     for _ in range(4):
         log.append_as_leader(build_batch([(NOW_MS, None, b"")]), 1, NOW_MS)
+    log.read(102, 1, up_to=103).file.write_at(0, bytes(61))
     log.integrity.unreadable(102)
-    with log.repairing(log.end_offset, 1000) as work:
-        assert (work.next_offset, work.up_to) == (102, 103)
+    verify_all(log, do_all)
+    assert not log.view.is_compacted
+    for step in log.repair_segment(102, 1000):
+        if isinstance(step, Wanted):
+            break
+        if step is not None:
+            step()
+    assert (step.offset, step.up_to) == (102, 103)
 
 
 def test_a_read_after_a_restart_verifies_a_bounded_number_of_batches() -> None:

@@ -230,20 +230,20 @@ def test_a_sync_covers_only_the_records_from_before_its_start(open_log: OpenLog)
     assert log.recovery_point == 1
 
 
-def test_closed_segments_wait_for_their_sync(memory: MemoryStorage, open_log: OpenLog) -> None:
+def test_written_segments_wait_for_their_sync(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log(segment_bytes=250)
     sync(log)
-    assert not log.has_unsynced_closed_segments
+    assert not log.prepare_periodic_sync()
     assert len(log.files_to_sync()) == 1, "the segment itself: neither names nor epochs have changed"
     log.synced_to(0)
     for _ in range(5):
         log.append_as_leader(batch(), 1, NOW_MS)
-    assert log.has_unsynced_closed_segments
+    assert log.prepare_periodic_sync()
     assert log.segment_count == 3
     segments, small_files, epochs_and_directory = 3, 2 * 3, 2  # each roll writes two indexes and a snapshot
     assert len(log.files_to_sync()) == segments + small_files + epochs_and_directory
     log.synced_to(5)
-    assert not log.has_unsynced_closed_segments
+    assert not log.prepare_periodic_sync()
     assert log.recovery_point == 5
 
 

@@ -88,7 +88,7 @@ def test_a_hole_below_the_log_start_is_no_damage(do_all: DoAll) -> None:
 def test_a_cleaning_does_not_close_a_hole(do_all: DoAll, how: str) -> None:
     (replica,) = filled(COMPACTED)
     harm(replica, how)
-    with pytest.raises(KafkaError, match="missing"):
+    with pytest.raises(KafkaError, match="damaged"):
         do_all(replica.log.compaction.clean(replica.log.end_offset, NOW_MS, memory=1 << 20))
     verify_all(replica.log, do_all)
     assert replica.log.integrity.damaged

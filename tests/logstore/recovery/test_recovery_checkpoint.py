@@ -20,7 +20,7 @@ from logstore.segments.segment import Segment
 from tests.example_counts import stride
 from tests.rotten_logs import DIRECTORY, NOW_MS, Replica
 
-CONFIG = LogConfig(index_interval_bytes=1000, keeps_recovery_checkpoint=True)
+CONFIG = LogConfig(index_interval_bytes=1000, keeps_recovery_checkpoint=True, checksums_epochs=True)
 INTERVAL = 3
 
 
@@ -59,7 +59,7 @@ def recovered_state(replica: Replica, without: str = "") -> object:
         for each in log.view.segments
     ]
     producers = [(list(state.batches)[-1:], state.transaction_start) for state in log.producers]
-    return segments, producers, log.producers.gap, log.view.epochs, log.recovered, log.recovered_end
+    return segments, producers, log.is_barred, log.view.epochs, log.recovered
 
 
 def restarted_once() -> Replica:

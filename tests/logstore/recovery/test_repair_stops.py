@@ -6,6 +6,7 @@ import contextlib
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.records import headers, records
@@ -17,6 +18,7 @@ from tests.rotten_logs import (
     COUNT,
     DIRECTORY,
     SMALL,
+    WITH_ENTRIES,
     DoAll,
     Replica,
     batches_of,
@@ -65,6 +67,8 @@ def prepared(
     ("config", "cleaned"),
     [
         (SMALL, ""),
+        (WITH_ENTRIES, ""),
+        (replace(WITH_ENTRIES, cleanup_policy="compact"), "healthy"),
         (COMPACTED, ""),
         (COMPACTED, "healthy"),
         (COMPACTED, "rotten"),

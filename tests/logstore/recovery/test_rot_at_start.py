@@ -14,12 +14,14 @@ from tests.rotten_logs import (
     DIRECTORY,
     NOW_MS,
     SMALL,
+    WITH_ENTRIES,
     DoAll,
     Replica,
     append,
     batches_of,
     filled,
-    repair,
+    readable,
+    repair_all,
     rot,
     verify_all,
 )
@@ -37,24 +39,23 @@ def batch_position(replica: Replica, path: str, place: str) -> int:
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("place", ["first", "middle", "last"])
 @pytest.mark.parametrize("segment", [1, -1])
+@pytest.mark.parametrize("config", [SMALL, WITH_ENTRIES])
 def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
-    do_all: DoAll, segment: int, place: str, clean: bool
+    do_all: DoAll, config: LogConfig, segment: int, place: str, clean: bool
 ) -> None:
     (healthy,) = filled(SMALL)
     wanted, end = batches_of(healthy.log), healthy.log.end_offset
     producers = {state.producer_id: state.last_sequence for state in healthy.log.producers}
     for byte in range(0, HEADER + 1, stride()):
-        (replica,) = filled(SMALL)
+        (replica,) = filled(config)
         path = replica.segments()[segment]
         replica.close_cleanly()
         replica.storage.flip_bit(path, 8 * (batch_position(replica, path, place) + byte) + byte % 8)
         replica.log = log = replica.open(clean=clean, recovery_point=end)
         assert (log.start_offset, log.end_offset, log.recovered) == (0, end, None), byte
         assert log.apply_retention(NOW_MS, end) == 0
-        verify_all(log, do_all)
-        while log.integrity.damaged:
-            repair(log, healthy.log, do_all)
-            verify_all(log, do_all)
+        assert not (config.keeps_entries and log.is_barred), byte
+        repair_all(log, healthy.log, do_all)
         assert batches_of(log) == wanted, byte
         assert {state.producer_id: state.last_sequence for state in log.producers} == producers, byte
 
@@ -167,14 +168,11 @@ def test_one_changed_epoch_in_a_batch_does_not_mislead_a_log_without_checkpoint(
         replica.storage.remove(f"{DIRECTORY}/leader-epoch-checkpoint")
         replica.storage.flip_bit(path, 8 * (batch_position(replica, path, "middle") + 14))
         replica.log = log = replica.open(clean=clean, recovery_point=end)
-        verify_all(log, do_all)
-        assert [epoch for epoch, _ in epochs_of(log)] == [0, 1, 2]
-        for (_, found), (_, right) in zip(epochs_of(log), EPOCHS, strict=True):
-            assert right - 1 <= found <= right, "the changed batch may count with its neighbour"
-        assert [batch[16:] for batch in batches_of(log)] == [batch[16:] for batch in wanted]
+        repair_all(log, healthy.log, do_all)
+        assert (epochs_of(log), batches_of(log), log.is_barred) == (EPOCHS, wanted, False)
 
 
-@pytest.mark.parametrize("config", [SMALL, LogConfig()])
+@pytest.mark.parametrize("config", [SMALL, LogConfig(checksums_epochs=True)])
 @pytest.mark.parametrize("synced", [0, 5])
 def test_recovery_keeps_no_epoch_that_the_next_batch_refutes(config: LogConfig, synced: int) -> None:
     for offset in range(11):
@@ -186,21 +184,24 @@ def test_recovery_keeps_no_epoch_that_the_next_batch_refutes(config: LogConfig, 
         wanted, found = batches_of(replica.log), replica.log.read(offset, 1, up_to=12)
         replica.log.close(clean=False)
         replica.storage.flip_bit(found.file.path, 8 * (found.position + 15))
-        kept = batches_of(replica.open(recovery_point=synced))
-        assert kept == (wanted if offset < synced else wanted[:offset]), offset
+        kept = readable(replica.open(recovery_point=synced))
+        others = {each: batch for each, batch in enumerate(wanted) if each != offset}
+        assert kept == (others if offset < synced else dict(enumerate(wanted[:offset]))), offset
 
 
-@pytest.mark.parametrize("count", [1, 3])
-def test_a_new_leader_corrects_a_last_epoch_beyond_its_own(count: int) -> None:
-    """Followers refuse a batch from an epoch that the metadata have not reached."""
-    replica = Replica()
-    for number in range(1, count + 1):
-        append(replica.log, 0, 1 << 20 if number == count else 0)
+def test_a_last_epoch_beyond_a_new_leaders_own_is_damage(do_all: DoAll) -> None:
+    """Followers would refuse a batch from an epoch that the metadata have not reached."""
+    replica, healthy = Replica(), Replica()
+    for epoch in (0, 0, 1 << 20):
+        append(replica.log, 0, epoch)
+        append(healthy.log, 0, 0)
     replica.log.close(clean=False)
-    leader, follower = replica.open(), Replica().log
+    leader = replica.open()
     leader.assign_epoch(5)
-    follower.append_as_follower(b"".join(batches_of(leader)), newest_epoch=5)
-    assert follower.end_offset == count
+    leader.integrity.end_freshness()
+    assert list(readable(leader)) == [0, 1]
+    repair_all(leader, healthy.log, do_all)
+    assert batches_of(leader) == batches_of(healthy.log)
 
 
 def test_a_flipped_offset_of_the_last_synced_batch_does_not_pass_for_compaction() -> None:
@@ -249,14 +250,9 @@ def test_unsynced_batches_refute_a_checkpoint_whose_last_epoch_is_too_high() -> 
 
 @pytest.mark.parametrize("config", [SMALL, LogConfig(), LogConfig(index_interval_bytes=1)])
 @pytest.mark.parametrize("count", range(1, 6))
-def test_a_clean_restart_does_not_confirm_the_last_batch(config: LogConfig, count: int) -> None:
+def test_nothing_witnesses_the_new_epoch_of_an_unverified_last_batch(config: LogConfig, count: int) -> None:
     replica = Replica(config)
     for epoch in range(count):
         append(replica.log, 0, epoch)
     replica.log.close(clean=False)
-    replica.log = replica.open()
-    unconfirmed = replica.log.recovered_end
-    assert unconfirmed is not None
-    replica.close_cleanly()
-    replica.reopen()
-    assert replica.log.recovered_end == unconfirmed
+    assert replica.open().witnessed_to == count - 1

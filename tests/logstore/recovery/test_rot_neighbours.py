@@ -36,7 +36,7 @@ def test_records_appended_after_a_truncation_survive_a_kill() -> None:
     append(replica.log, 0, 1)
     appended = replica.log.read(3, 1, up_to=4).bytes()
     log = replica.open(recovery_point=replica.log.recovery_point)
-    assert (log.end_offset, log.integrity.salvage(3).bytes()) == (4, appended)
+    assert (log.end_offset, log.read(3, 1, up_to=4).bytes()) == (4, appended)
 
 
 def test_a_segment_without_a_readable_batch_expires() -> None:

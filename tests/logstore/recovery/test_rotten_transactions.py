@@ -173,7 +173,7 @@ def test_the_rebuild_trusts_no_later_corrupt_batch(do_all: DoAll, byte: int) -> 
         verify_all(replica.log, do_all)
         repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(5) == 5
-    assert replica.log.integrity.aborted(0, 5) == healthy.integrity.aborted(0, 5)
+    assert replica.log.view.aborts_between(0, 5) == healthy.view.aborts_between(0, 5)
 
 
 def compacted(do_all: DoAll, history: str, segment_bytes: int = 100) -> Replica:
@@ -251,10 +251,10 @@ def refused(replica: Replica) -> list[int]:
 
 
 @pytest.mark.parametrize("history", ["tCtpCtAp", "tCtpAtCp"])
-def test_only_records_of_unknown_outcome_are_refused_until_the_repair(do_all: DoAll, history: str) -> None:
+def test_a_barred_log_tells_no_outcome_until_its_repair(do_all: DoAll, history: str) -> None:
     replica = recovered(history, 4)
     for _ in range(2):
-        assert refused(replica) == [2, 4]
+        assert refused(replica) == list(range(8))
         restart(replica)
     verify_all(replica.log, do_all)
     repair(replica.log, written(history).log, do_all)
@@ -266,22 +266,22 @@ def test_only_records_of_unknown_outcome_are_refused_until_the_repair(do_all: Do
 def test_records_stay_refused_while_a_second_corrupt_segment_blocks_the_rebuild(do_all: DoAll) -> None:
     replica = recovered("tCtpAp", 1)
     rot(replica, replica.segments()[3], 30)
-    for left in ([0, 2, 3], []):
+    for left in (list(range(6)), []):
         verify_all(replica.log, do_all)
         repair(replica.log, written("tCtpAp").log, do_all)
         restart(replica)
         assert refused(replica) == left
 
 
-def test_compaction_stops_before_records_of_unknown_outcome() -> None:
-    assert recovered("ptpCtAp", 3).log.compaction.cleanable(7, NOW_MS).end == 1
+def test_a_barred_log_is_not_compacted() -> None:
+    assert recovered("ptpCtAp", 3).log.compaction.cleanable(7, NOW_MS).dirty == 0
 
 
 def test_a_doubtful_abort_is_not_copied_to_another_replica() -> None:
-    integrity = recovered("tCtAtAp", 1).log.integrity
-    assert [aborted.first_offset for aborted in integrity.aborted(4, 7)] == [4]
+    view = recovered("tCtAtAp", 1).log.view
+    assert view.aborts_between(4, 5) == []
     with pytest.raises(KafkaError):
-        integrity.aborted(3, 4)
+        view.aborts_between(3, 4)
 
 
 @pytest.mark.parametrize(("history", "stable"), [("tCpp", 4), ("tCtp", 2), ("tptp", 2)])
@@ -289,19 +289,11 @@ def test_retention_of_the_corrupt_segment_completes_producer_state(history: str,
     replica = recovered(history, 1)
     replica.log.request_start(2)
     assert replica.log.apply_retention(NOW_MS, 4) == 2
+    run(replica.log.lift_bar())
     for recovery_point in (4, 2, 4):
         assert replica.log.last_stable_offset(4) == stable
         assert not replica.log.producers.incomplete
         replica.log = replica.open(recovery_point=recovery_point)
-
-
-def test_a_mark_is_removed_after_the_last_snapshot_that_needs_it() -> None:
-    replica = recovered("tCp", 1)
-    for start in (2, 3):
-        replica.log.request_start(start)
-        replica.log.apply_retention(NOW_MS, start)
-        append(replica, "p|")
-    assert not [name for name in replica.storage.list(DIRECTORY) if name.endswith(".incomplete")]
 
 
 def test_a_truncation_of_the_corrupt_batch_completes_producer_state() -> None:
@@ -319,14 +311,14 @@ def test_a_repair_is_due_when_a_truncation_meets_a_corrupt_batch(do_all: DoAll) 
     assert replica.log.integrity.damaged
 
 
-def test_an_empty_mark_refuses_all_earlier_transactions_until_the_repair(do_all: DoAll) -> None:
-    """Earlier releases wrote marks without a range."""
-    replica = recovered("tCtpCtAp", 4)
+def test_snapshots_that_an_earlier_release_has_marked_as_incomplete_do_not_count(do_all: DoAll) -> None:
+    replica = written("tCtpCtAp|")
+    replica.storage.flip_bit(replica.segments()[4], MAGIC_BIT)
     mark = f"{DIRECTORY}/00000000000000000005.incomplete"
     write_whole(replica.storage, mark, b"")
     replica.log = replica.open(recovery_point=8)
     for _ in range(2):
-        assert refused(replica) == [0, 2, 4]
+        assert replica.log.is_barred
         restart(replica)
     verify_all(replica.log, do_all)
     repair(replica.log, written("tCtpCtAp").log, do_all)

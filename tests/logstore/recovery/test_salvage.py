@@ -14,7 +14,8 @@ from logstore.segments.salvage import find_valid_batch
 from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
-from tests.rotten_logs import NOW_MS, Replica, batches_of
+from logstore.steps import run
+from tests.rotten_logs import NOW_MS, Replica, batches_of, readable
 
 LENGTH, MAGIC, CHECKSUM = 8, 16, 17
 """Positions in a batch."""
@@ -30,11 +31,9 @@ def log_of(values: list[bytes], interval: int = 4096) -> tuple[Replica, Segment,
 
 
 def salvaged(replica: Replica) -> dict[int, bytes]:
-    found = {}
-    for offset in range(replica.log.end_offset):
-        with contextlib.suppress(KafkaError):
-            found[offset] = replica.log.integrity.salvage(offset).bytes()
-    return found
+    replica.log.integrity.mark_all_unchecked()
+    run(replica.log.integrity.scrub(1 << 20))
+    return readable(replica.log)
 
 
 @pytest.mark.parametrize("kept", [0, 1, 2])
