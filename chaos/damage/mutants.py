@@ -5,20 +5,28 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from chaos.damage import scenarios
-from chaos.simulation.planting import Mutant
+from chaos.simulation.planting import Edit, Mutant
 from kraft.server.broker.shares.leader import dead_letter_appends, stored_batches
 from kraft.server.broker.shares.leader.stored_batches import StoredBatches
 from kraft.server.quorum.raft.histories import Histories
 from kraft.server.system.expiry_clock import ExpiryClock
 from logstore.compaction.compaction import _Cleaning
-from logstore.log import LogSlice
+from logstore.log import Log, LogSlice
 from logstore.recovery.absence import Expected
+from logstore.segments import walk
+from logstore.segments.entries import Entries
 from metadata.controller.clocks import MachineClocks
 from metadata.controller.partitions import best_copy
 from metadata.controller.sessions import Sessions
 from metadata.log_ends import LogEnd
 from replication import partition
 from replication.fetches import sessions
+
+_ABSENCE = "logstore.recovery.absence:Expected."
+_INTEGRITY = "logstore.recovery.integrity:Integrity."
+_LOADER = "logstore.recovery.recovery:LogLoader."
+_REPAIR = "logstore.recovery.repair:_Repair."
+_WALK = "logstore.segments.walk:_Walk."
 
 
 def _nothing(*_: object) -> None:
@@ -41,6 +49,107 @@ MUTANTS: Mapping[str, Mutant] = {
         "a log without its first segment begins at the next one, and the followers adopt that start",
         ((Expected, "missing_first_segment", _nothing),),
         scenarios.LOST_SEGMENTS,
+    ),
+    "hole-passes-for-compaction": Mutant(
+        "a missing segment of a compacted log is no damage",
+        (
+            Edit(
+                f"{_WALK}findings",
+                "found = yield from self._compare(entry)",
+                "found = Batch(*entry, b'', True)",
+            ),
+            Edit(f"{_ABSENCE}check", "is_short = end <", "is_short = False and end <"),
+        ),
+        scenarios.LOST_COMPACTED_SEGMENTS,
+    ),
+    "batches-verified-once": Mutant(
+        "a running broker serves a batch that has changed since its first verification",
+        (
+            Edit(
+                f"{_INTEGRITY}confirm",
+                "if found.size:",
+                "if not self.unchecked:\n            return found\n        if found.size:",
+            ),
+        ),
+        scenarios.RUNNING_ROT,
+    ),
+    "truncation-ends-before-damage": Mutant(
+        "an electable follower that truncates a damaged segment also drops committed offsets",
+        (
+            Edit(
+                "logstore.truncation:truncate_segment",
+                "headers_only=True):",
+                "):\n        if not isinstance(found, Batch) or found.is_lost:\n            break",
+            ),
+        ),
+        scenarios.DIVERGING_DAMAGED_LOGS,
+    ),
+    "damage-bars-the-log": Mutant(
+        "a log with a damaged range does not lead",
+        (Edit("logstore.log:Log.is_barred", "return ", "return bool(self.integrity.ranges) or "),),
+        scenarios.KILLED_SINGLES,
+    ),
+    "state-from-a-hole": Mutant(
+        "a log leads with the producers and transactions that its holes have left",
+        (Edit("logstore.producers.replay:note_found", "states.incomplete = True", "pass"),),
+        scenarios.LOST_HEADERS,
+    ),
+    "entries-not-compared": Mutant(
+        "a batch that matches Kafka's checksum is served, whatever its entry says",
+        ((Entries, "count_agreeing", lambda _self, _file, _positions, identities: len(identities)),),
+        scenarios.FOREIGN_PAGES,
+    ),
+    "unverified-batches-may-rise": Mutant(
+        "a batch without an entry need not continue its predecessor",
+        ((walk._Walk, "_may_rise", lambda *_, **__: True),),
+        scenarios.UNSYNCED_HEADERS,
+    ),
+    "synced-damage-passes-for-torn": Mutant(
+        "a hole below the recovery point ends the log",
+        (Edit(f"{_LOADER}_count_batches", "= self._facts.known_to,", "= 0,"),),
+        scenarios.KILLED_SINGLES,
+    ),
+    "round-syncs-nothing": Mutant(
+        "the periodic round leaves the active segments unsynced",
+        ((Log, "prepare_periodic_sync", lambda _: False),),
+        scenarios.KILLED_SINGLES,
+    ),
+    "first-hole-ends-the-log": Mutant(
+        "recovery cuts at an unsynced hole, although another replica could fill it",
+        (Edit(f"{_LOADER}_count_batches", "if hides_epoch_start or", "if True or"),),
+        scenarios.KILLED_REPLICAS,
+    ),
+    "cut-keeps-nothing": Mutant(
+        "the records behind a hole are cut without a copy",
+        (Edit("replication.partition:LocalReplica.cut_at_hole", "self.set_aside(offset) or ", ""),),
+        scenarios.TORN_SINGLES,
+    ),
+    "repair-gives-up": Mutant(
+        "a repair gives up what no running replica has",
+        (
+            Edit(
+                "kraft.server.broker.disks.log_repairs:LogRepairs.repair",
+                "CHUNK, given_up",
+                "CHUNK, range(1 << 62)",
+            ),
+        ),
+        scenarios.STOPPED_PAIRS,
+    ),
+    "repair-takes-any-batch": Mutant(
+        "a repair takes an uncommitted batch of another leader epoch",
+        (
+            Edit(
+                f"{_REPAIR}_copy_of",
+                "is_first = ",
+                "return header.base_offset == offset\n            is_first = ",
+            ),
+        ),
+        scenarios.DIVERGED_SOURCES,
+    ),
+    "scrubber-reads-the-cache": Mutant(
+        "the periodic verification does not read the medium",
+        (Edit(f"{_INTEGRITY}mark_all_unchecked", "Source.MEDIUM", "Source.CACHE"),),
+        scenarios.ROTTING_MEDIA,
     ),
     "last-leader-wins": Mutant(
         "after unclean stops the last leader is elected, whatever its log holds",

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from chaos.cluster.scenarios import small_cluster
+from chaos.damage.everywhere.conditions import ENTRIES, EVERYWHERE, KILLED, RUNNING, SEGMENTS, STOPPED
+from chaos.damage.everywhere.harms import FOREIGN, HEADER_BIT, ZEROS
 from chaos.damage.files import FLIP, REMOVE, SHORTEN
 from chaos.simulation.scenario import Scenario
 from logstore.checkpoints import LEADER_EPOCHS
@@ -39,3 +41,25 @@ FULL_QUEUES = _small({"no-space": 10.0}, producers=0, rare_clients=("queues", "b
 _LISTS = (LOG, MANIFEST, LEADER_EPOCHS)
 _RESTARTS = _small({"damage-stopped": 0.7, "elect": 0.7, "cut-power": 3.0})
 LOST_MANIFESTS = Scenario(_RESTARTS.shape, {**_RESTARTS.rates, "rotting": _LISTS})
+
+
+def _everywhere(state: str, *harms: str, **conditions: object) -> Scenario:
+    """Harms to the segments of a plain topic's replicas, unless `conditions` differ."""
+    plain = {"compacts": False, "expires": False, "deletes_records": False, "spares_cache": False}
+    fixed = {"states": (state,), "harms": harms, "targets": (SEGMENTS,), "lagging": 0, "tail": 0}
+    return Scenario({**plain, **fixed, **conditions}, operation=EVERYWHERE)
+
+
+ALL_REPLICAS = Scenario(operation=EVERYWHERE)
+KILLED_SINGLES = _everywhere(KILLED, FLIP, replicas=1, segment_batches=1000)
+KILLED_REPLICAS = _everywhere(KILLED, FLIP, replicas=3, segment_batches=1000, tail=8, batches=8)
+STOPPED_PAIRS = _everywhere(STOPPED, ZEROS, replicas=2, is_busy=True)
+TORN_SINGLES = _everywhere(KILLED, FLIP, replicas=1, segment_batches=1000, tail=8, batches=8)
+UNSYNCED_HEADERS = _everywhere(KILLED, HEADER_BIT, replicas=1, tail=8, batches=8)
+LOST_HEADERS = _everywhere(
+    KILLED, ZEROS, replicas=2, targets=(SEGMENTS, ENTRIES), most_harms=6, is_busy=True, segment_batches=1000
+)
+FOREIGN_PAGES = _everywhere(STOPPED, FOREIGN, replicas=2)
+ROTTING_MEDIA = _everywhere(RUNNING, FLIP, replicas=2, spares_cache=True, is_interrupted=False)
+DIVERGED_SOURCES = _everywhere(KILLED, ZEROS, replicas=2, min_isr=1, lagging=1, most_harms=4, batches=8)
+LAGGING_COMPACTIONS = _everywhere(STOPPED, ZEROS, replicas=2, min_isr=1, lagging=1, compacts=True)

@@ -1,4 +1,4 @@
-"""While a majority of a partition's copies is intact, no acknowledged record is lost, and writes resume."""
+"""No acknowledged record with an intact copy is lost, and writes resume."""
 
 from __future__ import annotations
 
@@ -30,6 +30,18 @@ def test_each_harm_takes_place_and_costs_no_record(name: str, harm: str) -> None
     assert isinstance(outcome, ClusterResult)
     assert outcome.problem is None
     assert harm in dict(outcome.exercised)
+
+
+@pytest.mark.parametrize(
+    ("first", "count"),
+    [
+        *(pytest.param(first, 40, marks=pytest.mark.simulation) for first in range(0, 120, 40)),
+        *(pytest.param(first, 120, marks=pytest.mark.histories) for first in range(120, 1200, 120)),
+    ],
+)
+def test_damage_on_every_replica_costs_no_record_with_an_intact_copy(first: int, count: int) -> None:
+    outcomes = run_seeds("damage", first, count, jobs=1, scenario=scenarios.ALL_REPLICAS)
+    assert [(each.seed, each.problem) for each in outcomes if each.problem is not None] == []
 
 
 def test_a_clock_that_is_right_only_for_the_registration_expires_nothing() -> None:

@@ -6,9 +6,10 @@ import pytest
 
 from chaos.quorum.mutants import MUTANTS
 from chaos.simulation.layers import LAYERS, find, run_seeds
-from chaos.simulation.planting import MisfitError, Mutant
+from chaos.simulation.planting import Edit, MisfitError, Mutant
 from chaos.simulation.scenario import Scenario
 from kraft.server.quorum.raft import guard
+from tests.planted.bugs import BUGS
 
 pytestmark = pytest.mark.cluster
 
@@ -100,6 +101,15 @@ def test_a_planted_bug_is_found(layer: str, name: str) -> None:
 
 def test_each_first_seed_belongs_to_a_planted_bug() -> None:
     assert FIRST_SEEDS.keys() <= {name for layer in LAYERS.values() for name in layer.mutants}
+
+
+def test_each_planted_edit_fits_the_code() -> None:
+    changes = (
+        each for layer in LAYERS.values() for bug in layer.mutants.values() for each in bug.replacements
+    )
+    for edit in (*(each for each in changes if isinstance(each, Edit)), *BUGS.values()):
+        function, code = edit.compiled()
+        assert code != function.__code__
 
 
 def test_a_scenario_with_an_unknown_field_is_refused() -> None:

@@ -300,11 +300,19 @@ BUGS = {
         "sdk/schemas/test_avro_resolution.py",
         "test_resolution_to_a_derived_schema[string to bytes-dataclass]",
     ),
+    # A failed read is evidence of nothing.
+    "failed-read-cuts-a-log": PlantedEdit(
+        "logstore.segments.segment_files:SegmentFiles.tolerates",
+        " and not self.must_read",
+        "",
+        "logstore/recovery/test_damage_while_running.py",
+        "test_a_truncation_fails_rather_than_drop_unreadable_batches",
+    ),
     # Restored copies.
     "other-epochs-are-damage": PlantedEdit(
-        "logstore.recovery.integrity:Integrity.fits",
-        "self._resolve_epoch_conflict(header, segment, position)",
-        "False",
+        "logstore.recovery.recovery:LogLoader._unless_refuted",
+        "if not is_wrong:",
+        "if True:",
         "logstore/recovery/test_rot_at_start.py",
         "test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches[True-config0]",
     ),

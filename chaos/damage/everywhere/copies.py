@@ -35,12 +35,13 @@ class ReplicaCopies(NamedTuple):
 
 
 class DiskBefore:
-    """A replica's files just before the damage."""
+    """A replica's files just before the damage. Its recovery point must have reached `synced`."""
 
-    def __init__(self, storage: RottingStorage) -> None:
+    def __init__(self, storage: RottingStorage, synced: int) -> None:
         self._storage = storage
         self._files = {each: storage.content(each) for each in log_files(storage)}
-        self.recovery_point = (read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}).get((TOPIC, 0), 0)
+        stored = read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}
+        self.recovery_point = max(synced, stored.get((TOPIC, 0), 0))
 
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""

@@ -96,6 +96,8 @@ class EverywhereHistory(ScriptedCluster):
         """The batch that a busy client has appended, and that awaits its commit."""
         self._has_written = False
         self._writes_end = 0.0
+        self._synced: dict[int, int] = {}
+        """By broker, the end of the batches that are older than a periodic round."""
         self._segment_harms: dict[tuple[int, str], set[str]] = {}
         self._harms_only_old_records = True
 
@@ -274,6 +276,8 @@ class EverywhereHistory(ScriptedCluster):
             self._write_with_twin(self._ledger.any_batch())
         self._delete_records()
         self._run_for(ROUND * (2 if conditions.compacts else 1) + 1.0)
+        end = self._ledger.acknowledged()[-1].header.next_offset
+        self._synced = dict.fromkeys(self._running(), end)
         for _ in range(conditions.tail):
             self._write_with_twin(self._ledger.any_batch())
 
@@ -315,7 +319,7 @@ class EverywhereHistory(ScriptedCluster):
         conditions = self._conditions
         states = {each: self._rng.choice(conditions.states) for each in self._brokers}
         self._stop_all(states)
-        before = {each: DiskBefore(self._storage(each)) for each in self._brokers}
+        before = {each: DiskBefore(self._storage(each), self._synced.get(each, 0)) for each in self._brokers}
         for broker in self._brokers:
             if states[broker] == drawn.POWER_LOST:
                 self._machines[broker].crash(power_lost=True)
@@ -497,10 +501,11 @@ class EverywhereHistory(ScriptedCluster):
             served, refusal = self._read(broker, read_committed=read_committed)
             if refusal:
                 yield refusal
-            if is_decided or not read_committed:
-                yield from self._judge.missing(
-                    served, self._deletable_end(), is_kept, read_committed=read_committed
-                )
+            if read_committed and not is_decided:
+                continue  # a replica that was copied anew knows no transaction from below the log start
+            yield from self._judge.missing(
+                served, self._deletable_end(), is_kept, read_committed=read_committed
+            )
             if not self._conditions.compacts:
                 others, _ = self._read(leader.local_id, read_committed=read_committed)
                 different = set(stored_records(served)) ^ set(stored_records(others))
