@@ -76,11 +76,21 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
     if checksum == ASK_AGAIN:
         return False
     own = NO_CHECKSUM if checksum == NO_CHECKSUM else _checksum(follower.log, batch.offset)
+    is_confirmed = own != NO_CHECKSUM and own == checksum
+    if not is_confirmed and _may_end_at_wrong_offset(follower):
+        follower.truncate_to_agreement(EpochEnd(batch.epoch, batch.offset))
+        return False
     if own in (checksum, NO_CHECKSUM):
         follower.needs_comparison = False
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
     return follower.log.end_offset <= batch.offset
+
+
+def _may_end_at_wrong_offset(follower: LocalReplica) -> bool:
+    """Whether the last batch may follow a gap that nothing confirms. The follower would never fetch the gap."""
+    log = follower.log
+    return log.view.is_compacted and log.witnessed_to < log.end_offset and not follower.is_electable
 
 
 def load_for_comparison(follower: LocalReplica, batch: ComparedBatch) -> Load | None:

@@ -103,7 +103,7 @@ def replay_range(
         if not max(start, segment.base_offset) < min(end, segment.next_offset):
             continue
         steps = walk(segment, facts, Source.CACHE, start=start, chunk=_CHUNK, headers_only=True)
-        for count, found in enumerate(steps, 1):
+        for count, found in enumerate(steps):
             if not isinstance(found, tuple):
                 yield found
             elif found.start >= end:

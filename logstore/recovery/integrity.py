@@ -258,8 +258,8 @@ class Integrity:
         epochs = self._content.epochs
         if offset < segment.base_offset or epochs.contradict(offset, epoch):
             return 0
-        later = epochs.starts_within(offset + 1, segment.next_offset, 1)
-        return later[0].start_offset if later else segment.next_offset
+        later = epochs.starts_within(offset + 1, segment.next_offset, 2)  # the log may start within a batch
+        return next((each.start_offset for each in later if each.epoch != epoch), segment.next_offset)
 
     def _loaded_run(self, found: LogSlice, segment: Segment) -> _Run | None:
         """As `_read_run`, if a load has verified the batches and left no doubt."""

@@ -27,7 +27,9 @@ from logstore.steps import LogStep, LogSteps
 _CHUNK = 256 * 1024
 
 
-def is_refuted(epochs: EpochCache, known_to: int, loaded: Sequence[Segment], others: Sequence[Segment]) -> bool:
+def is_refuted(
+    epochs: EpochCache, known_to: int, loaded: Sequence[Segment], others: Sequence[Segment]
+) -> bool:
     """Whether a synced batch contradicts an epoch checkpoint that has no checksum. Raises StorageError.
 
     Epochs never fall, so in the `loaded` segments the batches at their borders stand for all.
@@ -139,7 +141,9 @@ class ProducerReplay:
             yield from replay_range(
                 self.states, (segment,), self._facts, start, end, self._expiry, found.append
             )
-            is_rebuilt = segment.aborted.is_lost and start <= segment.base_offset and not self.states.incomplete
+            is_rebuilt = (
+                segment.aborted.is_lost and start <= segment.base_offset and not self.states.incomplete
+            )
             segment.aborted.is_lost &= not is_rebuilt
             if [each for each in found if segment.aborted.include(each)] or is_rebuilt:
                 yield from self._save_aborted(segment)

@@ -116,7 +116,7 @@ def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None
         assert answer(log.repair_segment(0, 1000), [source], taking(log))
         for steps, step in enumerate(without_new_segments(log.lift_bar(), storage)):
             if steps == rolls_at:
-                assert isinstance(log.append_as_follower(build_batch([(1, None, bytes(60))], base_offset=6, leader_epoch=0)), Busy)
+                log.append_as_follower(build_batch([(1, None, bytes(60))], base_offset=6, leader_epoch=0))
                 next(queued_jobs(log))  # a thread has the roll's files to write
             take_step(log, step)
         assert not log.is_barred

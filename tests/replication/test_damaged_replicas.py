@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from logstore.log import EpochEnd
@@ -95,17 +94,15 @@ def test_an_uncommitted_batch_that_a_lone_leader_cannot_read_does_not_stop_the_p
     assert (bench.state().leader != 1, len(bench.state().isr), bench.log_of(1)) == (True, 3, WHOLE)
 
 
-def test_a_leader_that_may_have_forgotten_a_batch_takes_no_records_while_it_can_hand_over(
-    make_bench: MakeBench,
-) -> None:
+def test_a_barred_replica_that_wins_an_election_takes_no_records(make_bench: MakeBench) -> None:
     bench = filled(make_bench)
     log = bench.partition(2).log
-    log.config = replace(log.config, keeps_manifest=True)
-    log.producers.note_gap(3, 4)
+    log.producers.incomplete = True
     rot(bench, 2, 3)
     bench.fence(1)
     bench.apply_metadata()
-    with pytest.raises(KafkaError, match="handing over the leadership"):
+    assert bench.state().leader == 2
+    with pytest.raises(KafkaError, match="NOT_LEADER_OR_FOLLOWER"):
         bench.produce(2)
 
 

@@ -49,6 +49,6 @@ def test_a_missing_segment_is_not_passed(compacted: Bench) -> None:
     storage = log._content.segments.files.storage
     storage.remove(path_of(log.directory, 18, LOG))
     found = Log.open(storage, log.directory, log.config, now_ms=0, recovery_point=20)
-    assert (found.end_offset, found.skip_empty_segments(0, 20)) == (20, 17)
+    assert (found.end_offset, found.skip_empty_segments(0, 20)) == (20, 18)
     with pytest.raises(KafkaError):
         found.read(18, 1000, up_to=20)

@@ -400,7 +400,7 @@ def test_a_reply_verifies_a_bounded_number_of_batches(many: Any) -> None:
     for index in range(10):
         for _ in range(MAX_VERIFIED_BATCHES):
             many.produce(1, index=index)
-        many.partition(1, index).log.integrity.mark_all_unverified()
+        many.partition(1, index).log.integrity.mark_all_unchecked()
     first = in_reply(many.fetch(2, 1))
     assert len(first) == MAX_VERIFIED // MAX_VERIFIED_BATCHES < 10
     many.fetch(2, 1, times=3)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.records import build_batch, placeholder_at
 from logstore.config import LogConfig
@@ -65,17 +66,15 @@ def test_a_comparison_truncates_the_batches_of_a_reused_epoch(
     assert (follower.log.end_offset, follower.needs_comparison) == (kept, asks_again)
 
 
-@pytest.mark.parametrize(("high_watermark", "kept"), [(1, 1), (18, 18)])
-def test_a_gap_before_the_last_batch_needs_a_witness(high_watermark: int, kept: int) -> None:
+@pytest.mark.parametrize(("keeps_entries", "kept"), [(False, 1), (True, 18)])
+def test_a_gap_before_the_last_batch_needs_a_witness(keeps_entries: bool, kept: int) -> None:
     """The leader has compacted the batch at 17 away, so its answer proves nothing."""
-    stored = Replica(COMPACTED)
+    stored = Replica(replace(COMPACTED, keeps_entries=keeps_entries))
     for offset in (0, 17):
         stored.log.append_as_follower(build_batch([(NOW_MS, b"k", b"v")], base_offset=offset, leader_epoch=0))
     stored.log.close(clean=False)
     settings, outbox = ReplicationSettings(), PendingWork(lambda: None)
-    follower = LocalReplica(
-        "t", (bytes(16), 0), stored.open(), 2, settings, outbox, high_watermark=high_watermark
-    )
+    follower = LocalReplica("t", (bytes(16), 0), stored.open(), 2, settings, outbox, high_watermark=1)
     follower.update(LED_BY_1, lambda _: 0, 0.0)
     for _ in range(2):
         truncate_if_different(follower, batch_to_compare(follower), NO_CHECKSUM)

@@ -8,8 +8,8 @@ import itertools
 import math
 import random
 from collections.abc import Iterator
-from typing import Any
-from uuid import UUID
+from types import SimpleNamespace
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -21,7 +21,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import RepairAborted
-from metadata.image import PartitionImage, TopicImage
+from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import ReplicaHealth
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -66,6 +66,15 @@ class Refusing:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"not within {timeout} seconds, nor later")
 
 
+class Topics(NamedTuple):
+    """Metadata in which all partitions look the same."""
+
+    each: PartitionImage
+
+    def partition(self, _name: str, _index: int) -> PartitionImage:
+        return self.each
+
+
 class DamagedBroker:
     """The replicas and the metadata of a broker with one damaged log."""
 
@@ -80,10 +89,8 @@ class DamagedBroker:
             "t", KEY, log, US, ReplicationSettings(), PendingWork(lambda: None), high_watermark=4
         )
         replicas = (US, OTHER, THIRD)
-        topic = TopicImage("t", UUID(bytes=KEY[0]), (PartitionImage(replicas, replicas, US, 0, 0),))
-        self.image = self
-        self.topics = self
-        self._topics = {"t": topic}
+        self.image = SimpleNamespace(topics=Topics(PartitionImage(replicas, replicas, US, 0, 0)))
+        self.barred_winners = {}
 
     def __iter__(self) -> Iterator[LocalReplica]:
         return iter((self.partition,))
@@ -94,8 +101,8 @@ class DamagedBroker:
     def report_health(self, partition: LocalReplica, health: int, _now: float) -> None:
         partition.health = health
 
-    def find(self, name: str) -> TopicImage | None:
-        return self._topics.get(name)
+    def resume_unbarred(self, partition: LocalReplica) -> None:
+        assert partition not in self.barred_winners
 
 
 class RoundClock(Clock):
@@ -106,13 +113,12 @@ class RoundClock(Clock):
 
 
 async def test_refused_repairs_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each attempt copies the data before the damage, up to a whole segment."""
     monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.0)
     clock = RoundClock()
 
     class OneSecondPerRound(DamagedBroker):
         def __iter__(self) -> Iterator[LocalReplica]:
-            clock.now += 1.0
+            clock.now += not scrubber._repairing.locked()  # an attempt waits for disk threads
             return super().__iter__()
 
     peers = {OTHER: Refusing(clock, 8), THIRD: Refusing(clock, 8)}

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Iterator, Sequence
+from types import SimpleNamespace
 from typing import Any
-from uuid import UUID
 
 import pytest
 
 from kafkawire.records import headers
 from kraft.process.clock import SystemClock
-from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
+from kraft.server.broker.disks.log_repairs import LogRepairs
 from kraft.server.broker.replication.replica_copies import CopyServer
 from kraft.server.transport.messages import CallResult
 from logstore.config import LogConfig
 from logstore.rolling import roll
 from logstore.steps import run
-from metadata.image import PartitionImage, TopicImage
+from metadata.image import PartitionImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -40,8 +39,10 @@ class Broker:
         self.partition = LocalReplica(
             "t", KEY, log, broker_id, ReplicationSettings(), outbox, high_watermark=log.end_offset
         )
-        self.image = self.topics = self
-        self._topic = TopicImage("t", UUID(bytes=KEY[0]), (PartitionImage(ids, ids, 0, 0, 0),))
+        self.image = SimpleNamespace(
+            topics=SimpleNamespace(partition=lambda *_: PartitionImage(ids, ids, 0, 0, 0))
+        )
+        self.barred_winners = {}
 
     def __iter__(self) -> Iterator[LocalReplica]:
         return iter((self.partition,))
@@ -49,8 +50,8 @@ class Broker:
     def by_key(self, _key: object) -> LocalReplica:
         return self.partition
 
-    def find(self, _name: str) -> TopicImage:
-        return self._topic
+    def resume_unbarred(self, partition: LocalReplica) -> None:
+        assert partition not in self.barred_winners
 
     async def call(self, _method: str, value: Any, *, timeout: float) -> CallResult:
         await asyncio.sleep(0)
@@ -59,11 +60,11 @@ class Broker:
         return CallResult(reply.value, b"".join(each.bytes() for each in reply.payload))
 
 
-async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "delete") -> list[bool]:
+async def repaired(damage: Sequence[Sequence[int]], byte: int, **settings) -> list[bool]:
     """Damage these batches of each replica, and let each try one repair. Returns which are whole again."""
-    replicas = filled(*[LogConfig(cleanup_policy=policy)] * len(damage))
+    replicas = filled(*[LogConfig(**settings)] * len(damage))
     first, ids = replicas[0].log, tuple(range(len(damage)))
-    expected = batches_of(first), first.integrity.aborted(0, first.end_offset)
+    expected = batches_of(first), first.aborted_transactions(0, first.end_offset)
     positions = [position for position, _ in headers(b"".join(expected[0]))]
     for replica, numbers in zip(replicas, damage, strict=True):
         roll(replica.log._content)
@@ -76,12 +77,10 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "de
     brokers: dict[int, Any] = {each: Broker(each, replicas[each], ids) for each in ids}
     for broker_id, here in brokers.items():
         others = {each: peer for each, peer in brokers.items() if each != broker_id}
-        settings = ScrubberSettings(math.inf, math.inf)
-        scrubber = LogScrubber(here, here, others.get, SystemClock(), settings, lambda _: None, pytest.fail)
-        await scrubber._repair(here.partition)
+        await LogRepairs(here, here, others.get, SystemClock()).repair(here.partition)
     whole = [each.log for each in brokers.values() if not each.log.integrity.damaged]
     for log in whole:
-        assert (batches_of(log), log.integrity.aborted(0, log.end_offset)) == expected
+        assert (batches_of(log), log.aborted_transactions(0, log.end_offset)) == expected
     return [each.log in whole for each in brokers.values()]
 
 
@@ -95,8 +94,9 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, policy: str = "de
         [(1, 2, 25), (2, 3, 25), (1, 3, 24)],
     ],
 )
-async def test_each_batch_comes_from_a_replica_that_has_it(damage: list[tuple[int, ...]], byte: int) -> None:
-    assert all(await repaired(damage, byte))
+@pytest.mark.parametrize("keeps_entries", [False, True])
+async def test_each_batch_comes_from_a_replica_that_has_it(damage, byte: int, keeps_entries: bool) -> None:
+    assert all(await repaired(damage, byte, keeps_entries=keeps_entries))
 
 
 @pytest.mark.parametrize("byte", [RECORDS, MAGIC])
@@ -108,6 +108,5 @@ async def test_a_batch_with_a_wrong_offset_does_not_pass_for_its_successor() -> 
     assert all(await repaired([(3,), (2,), (20,)], LOWEST_OF_OFFSET))
 
 
-async def test_a_compacted_log_takes_no_pieces_from_two_replicas() -> None:
-    """One replica's old record would outlive a tombstone that the other replica has removed."""
-    assert not any(await repaired([(1,), (5,), (9,)], RECORDS, "compact"))
+async def test_a_compacted_log_takes_copies_that_no_cleaner_has_changed() -> None:
+    assert all(await repaired([(1,), (5,), (9,)], RECORDS, cleanup_policy="compact", keeps_entries=True))

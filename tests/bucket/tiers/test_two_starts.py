@@ -240,7 +240,7 @@ def test_a_transaction_that_began_in_the_bucket_survives_the_loss_of_all_snapsho
 
 def test_damage_that_hides_an_open_transaction_stays_for_its_repair():
     log = with_idle_transaction().log
-    log.producers.note_gap(26, 27)
+    log.producers.incomplete = True
     offload_to(log, covered_end(log, 27, is_mirrored=False), urgently=True)
     assert log.last_stable_offset(27) == 26
 

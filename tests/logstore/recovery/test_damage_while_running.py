@@ -193,6 +193,8 @@ def test_damage_costs_only_its_range(do_all: DoAll, config: LogConfig, byte: int
     log.integrity.mark_all_unchecked()
     verify_all(log, do_all)
     assert [each[:2] for each in log.integrity.ranges] == [(second, second + 1)]
-    assert readable(log) == {offset: data for offset, data in readable(healthy.log).items() if offset != second}
+    assert readable(log) == {
+        offset: data for offset, data in readable(healthy.log).items() if offset != second
+    }
     log.request_start(second + 1)
     assert log.integrity.ranges == []

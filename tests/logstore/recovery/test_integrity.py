@@ -118,7 +118,11 @@ def test_a_truncation_or_retention_aborts_a_repair(do_all: DoAll, change: str) -
             log.apply_retention(NOW_MS, log.end_offset)
 
     with pytest.raises(RepairAborted):
-        answer(log.repair_segment(0, 1000), [healthy.log], lambda steps: do_all(guarded(steps, change_once_it_writes)))
+        answer(
+            log.repair_segment(0, 1000),
+            [healthy.log],
+            lambda steps: do_all(guarded(steps, change_once_it_writes)),
+        )
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
 
 

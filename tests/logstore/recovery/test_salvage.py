@@ -10,8 +10,8 @@ import pytest
 from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
-from logstore.segments.salvage import find_valid_batch
 from logstore.rolling import roll
+from logstore.segments.salvage import find_valid_batch
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFile
 from logstore.steps import run

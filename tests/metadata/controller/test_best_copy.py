@@ -15,10 +15,9 @@ from metadata.controller.commands.all_commands import (
     UnregisterBroker,
 )
 from metadata.controller.partitions.best_copy import BRIEF_WAIT, best_log
-from metadata.controller.partitions.doubtful_ends import ReportedLog, with_agreed_epochs, without_doubtful
 from metadata.image import PartitionImage
 from metadata.levels import CLUSTER_VERSION, Level
-from metadata.log_ends import EpochStart, LastBatch, LogEnd
+from metadata.log_ends import EpochStart, LogEnd
 from metadata.partition_records import NO_TOPIC
 from metadata.records import NO_LEADER, FeatureLevelRecord
 
@@ -87,87 +86,6 @@ def test_the_longest_of_several_prefixes_wins_whatever_the_ranks(records, length
     eligible = tuple(data.draw(st.sets(st.sampled_from((0, 1, 2)))))
     leader = best_log(PartitionImage((0, 1, 2), (), NO_LEADER, 5, 5, unclean_elr=eligible), logs)
     assert logs[leader].end_offset == max(each.end_offset for each in logs.values())
-
-
-def recovered(epochs: str, committed: int = 0, *, gap: int = 0, is_older_copy: bool = False) -> ReportedLog:
-    """As `log_of`, with one batch for each record. The last batch lies `gap` offsets later."""
-    last = len(epochs) - 1
-    end = log_of(epochs, committed)._replace(end_offset=len(epochs) + gap)
-    return ReportedLog(
-        end, LastBatch(checksum=last, base_offset=last + gap, previous_end=last), is_older_copy
-    )
-
-
-def ending_with(checksum: int, epochs: str) -> ReportedLog:
-    return ReportedLog(log_of(epochs), LastBatch(checksum, len(epochs) - 1, len(epochs) - 1), False)
-
-
-def starting_at(offset: int) -> ReportedLog:
-    return ReportedLog(LogEnd(NO_TOPIC, 0, 0, offset + 1, offset, (EpochStart(0, offset),)), None, False)
-
-
-DOUBTS = {
-    "false epoch of an outdated replica": ({3: recovered("0000"), 2: recovered("09", 2)}, (3,), 3),
-    "false epoch against a torn log": ({3: recovered("0000"), 2: recovered("09", 2)}, (), 3),
-    "false epoch after a power loss": ({3: recovered("09"), 2: recovered("0000")}, (2, 3), 2),
-    "false epoch against a true one": ({3: recovered("0001"), 2: recovered("09", 2)}, (3,), 3),
-    "false epoch below the start of a third log": (
-        {3: recovered("0000"), 2: recovered("09", 2), 1: starting_at(2)},
-        (3,),
-        3,
-    ),
-    "epoch of the only in-sync replica": (
-        {3: recovered("01"), 2: recovered("000"), 1: recovered("000")},
-        (3,),
-        3,
-    ),
-    "epoch that has fallen to a deposed leader's": (
-        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 1)},
-        (2, 3),
-        2,
-    ),
-    "disputed epoch below a committed end": (
-        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 3)},
-        (2, 3),
-        1,
-    ),
-    "disputed epoch against a complete log": (
-        {3: ending_with(7, "00"), 2: ending_with(7, "01"), 1: recovered("000", 1)},
-        (1, 3),
-        1,
-    ),
-    "epoch of the only copy": ({3: recovered("00"), 2: recovered("001")}, (2, 3), 2),
-    "epoch of two batches": ({3: recovered("0000"), 2: recovered("011")}, (2, 3), 2),
-    "epoch of two replicas": ({3: recovered("000"), 2: recovered("01"), 1: recovered("01")}, (2, 3), 2),
-    "epoch against an older copy": ({3: recovered("000", is_older_copy=True), 2: recovered("01")}, (2, 3), 2),
-    "false gap of an outdated replica": ({3: recovered("0000"), 2: recovered("00", gap=16)}, (3,), 3),
-    "false gap against a torn log": ({3: recovered("0000"), 2: recovered("00", 2, gap=16)}, (), 3),
-    "false gap before the same batch": ({3: recovered("00", gap=16), 2: recovered("00")}, (3,), 2),
-    "gap of the only in-sync replica": ({3: recovered("00", gap=16), 2: recovered("0000")}, (3,), 3),
-    "gap below the high watermark": ({3: recovered("0000"), 2: recovered("00", 18, gap=16)}, (2, 3), 2),
-}
-
-
-@pytest.mark.parametrize(("logs", "complete", "leader"), DOUBTS.values(), ids=DOUBTS)
-def test_a_doubtful_last_batch_yields_only_to_a_log_that_lacks_nothing(logs, complete, leader):
-    partition = PartitionImage((1, 2, 3), (), NO_LEADER, 50, 50, unclean_elr=complete)
-    assert best_log(partition, without_doubtful(logs, complete)) == leader
-
-
-@pytest.mark.parametrize(
-    ("epochs", "checksums", "leader"),
-    [
-        (("0019", "0012", "0012"), (7, 7, 7), 1),
-        (("0112", "0012", "0012"), (7, 7, 7), 1),
-        (("0012", "0019", "0012"), (7, 7, 7), 0),
-        (("0019", "0012", "001"), (7, 7, 6), 0),
-        (("0019", "0012", "0012"), (8, 7, 7), 0),
-        (("0033", "0011", "0011"), (7, 7, 7), 0),
-    ],
-)
-def test_two_copies_of_the_same_records_outvote_the_epochs_of_the_winner(epochs, checksums, leader):
-    logs = map(ending_with, checksums, epochs)
-    assert with_agreed_epochs(0, dict(enumerate(logs))) == leader
 
 
 @pytest.mark.parametrize(("intact", "leader"), [("0000", 2), ("0", 3)])

@@ -464,7 +464,9 @@ class LogDirectories:
         log = open_log()
         self.shortened.mark(log, synced)
         if log.recovered is None and log.end_offset < synced:  # lost files, or a crash within a truncation
-            self._events.error("log.cut", directory=directory, offset=log.end_offset, bytes=0, was_synced=True)
+            self._events.error(
+                "log.cut", directory=directory, offset=log.end_offset, bytes=0, was_synced=True
+            )
         return log
 
     def _record_loss(

@@ -97,21 +97,26 @@ class LogRepairs:
                 stop.append(end.value)
 
         first_source: int | None = None
+        refusals: dict[int, str] = {}
         with contextlib.closing(steps):
             while True:
                 self._check_exists(partition)
                 await spread(until_stop(), self._clock, check=partial(self._check_exists, partition))
                 if not isinstance(outcome := stop.pop(), Wanted):
                     break
-                source = await self._answer(partition, outcome, sources)
+                source = await self._answer(partition, outcome, sources, refusals)
                 first_source = source if first_source is None else first_source
+        for source, reason in refusals.items():
+            self._events.info("log.copy_refused", **name_of(partition), source=source, reason=reason)
         if outcome:
             source = partition.local_id if first_source is None else first_source
             self._events.warning("log.repaired", **name_of(partition), segment=segment, source=source)
         return outcome
 
-    async def _answer(self, partition: LocalReplica, wanted: Wanted, sources: dict[int, Peer]) -> int | None:
-        """Ask the sources in turn, and return the one that has helped.
+    async def _answer(
+        self, partition: LocalReplica, wanted: Wanted, sources: dict[int, Peer], refusals: dict[int, str]
+    ) -> int | None:
+        """Ask the sources in turn, and return the one that has helped. `refusals` keeps each first reason.
 
         A source that fails for another reason than damage leaves `sources`, or each lost batch would ask it.
         """
@@ -126,7 +131,7 @@ class LogRepairs:
                 reason = str(error)
                 if not isinstance(error, KafkaError) or error.code not in _DAMAGED:
                     del sources[source]
-            self._events.info("log.copy_refused", **name_of(partition), source=source, reason=reason)
+            refusals.setdefault(source, reason)
         return None
 
     async def _end_torn_log(self, partition: LocalReplica) -> bool:
