@@ -58,6 +58,7 @@ class LogContent:
     __slots__ = (
         "_batches_since_snapshot",
         "_checkpoints",
+        "_entries_save",
         "_has_only_rolled",
         "_is_manifest_queued",
         "_requested_local_start",
@@ -122,6 +123,7 @@ class LogContent:
         self.snapshots = SnapshotFiles(storage, directory)
         self._batches_since_snapshot = self._unreported = 0
         self._checkpoints = CheckpointWriter()
+        self._entries_save: Busy | None = None
         self._requested_start = self._requested_local_start = 0
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
@@ -424,15 +426,18 @@ class LogContent:
     def _entries_writer(self) -> Callable[[], None]:
         entries = self.segments.active.entries
         self.durability.note_written(entries.path)
-        self.durability.names_changed = True
+        self.durability.names_changed |= entries.may_lack_file
         return entries.saving(self.durability.recovery_point)
 
     def saving_entries(self) -> Change:
-        """Write the unsaved entries. After a full disk their batches stay unverified."""
-        if self.segments.active.entries.unsaved:
+        """Write the unsaved entries. On a full disk they stay unsaved."""
+        entries = self.segments.active.entries
+        if entries.unsaved:
+            may_create_file = entries.may_lack_file
             with contextlib.suppress(StorageFullError):
                 yield from self.changes.in_thread(self._entries_writer(), is_small_append=True)
-            self.durability.note_written(self.segments.active.entries.path)  # a sync may have come between
+            self.durability.note_written(entries.path)  # a sync may have come between
+            self.durability.names_changed |= may_create_file
 
     def undo_write(self, error: Exception) -> None:
         """Remove the bytes that a failed write has left behind the log end, or else fail the log."""
@@ -483,8 +488,9 @@ class LogContent:
         """Queue a snapshot of the producers now and then, so that a truncation has few batches to replay."""
         if self.changes.busy() is not None:
             return
-        if len(self.segments.active.entries.unsaved) >= BATCHES_PER_SNAPSHOT:
-            self.changes.submit(self.saving_entries(), ChangeKind.BACKGROUND)
+        is_due = len(self.segments.active.entries.unsaved) >= BATCHES_PER_SNAPSHOT
+        if is_due and (self._entries_save is None or self._entries_save.is_over):
+            self._entries_save = self.changes.submit(self.saving_entries(), ChangeKind.BACKGROUND)
         interval = max(BATCHES_PER_SNAPSHOT, len(self.producers))  # a large snapshot takes longer
         if self._batches_since_snapshot < interval or self.is_barred:
             return

@@ -88,7 +88,7 @@ def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum
 
 
 def _may_end_at_wrong_offset(follower: LocalReplica) -> bool:
-    """Whether the last batch may follow a gap that nothing confirms. The follower would never fetch the gap."""
+    """Whether the last batch may follow an unconfirmed gap, which the follower would never fetch."""
     log = follower.log
     return log.view.is_compacted and log.witnessed_to < log.end_offset and not follower.is_electable
 

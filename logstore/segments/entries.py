@@ -17,6 +17,7 @@ The entries ascend by position. Any of them may be missing or invalid.
 from __future__ import annotations
 
 import contextlib
+import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
@@ -88,27 +89,42 @@ class Entries:
         "_base_offset",
         "_epoch",
         "_files",
+        "_lock",
         "_next_offset",
         "_places",
-        "_slots",
+        "_saved_to",
         "_suffix",
-        "unsaved",
+        "_unsaved",
     )
 
     def __init__(self, files: SegmentFiles, base_offset: int, suffix: str = "") -> None:
         self._files = files
         self._base_offset = base_offset
         self._suffix = suffix
-        self.unsaved: dict[int, bytes] = {}
+        self._unsaved: dict[int, bytes] = {}
         self._next_offset = self._epoch = -1
-        self._slots: int | None = None
-        """The slots in use, once this process has written the file."""
+        self._saved_to = 0
+        """The entries below this position are in the file. A thread raises it while it holds `_lock`."""
+        self._lock = threading.Lock()
         self._places: dict[int, int] = {}
         """The slots at which recent reads have ended, by the position of the next batch."""
 
     @property
     def path(self) -> str:
         return path_of(self._files.directory, self._base_offset, ENTRIES) + self._suffix
+
+    @property
+    def unsaved(self) -> dict[int, bytes]:
+        """The headers that no save has written yet, by position."""
+        saved_to = self._saved_to
+        if next(iter(self._unsaved), saved_to) < saved_to:
+            self._unsaved = {at: header for at, header in self._unsaved.items() if at >= saved_to}
+        return self._unsaved
+
+    @property
+    def may_lack_file(self) -> bool:
+        """Whether the next save may create the file."""
+        return not self._saved_to
 
     @property
     def _seed(self) -> int:
@@ -127,9 +143,9 @@ class Entries:
         while at < size:
             base_offset, length, epoch, flags, delta = _FRAME.unpack_from(batches, at)
             end = at + LOG_OVERHEAD + length
-            entry = self.unsaved[position + at] = bytes(batches[at : at + BATCH_OVERHEAD])
+            entry = self._unsaved[position + at] = bytes(batches[at : at + BATCH_OVERHEAD])
             if flags & CONTROL:
-                self.unsaved[position + at] += _marker(control_of(batches, at, read_header(entry)))
+                self._unsaved[position + at] += _marker(control_of(batches, at, read_header(entry)))
             if base_offset != self._next_offset or epoch != self._epoch:
                 continues, self._epoch = False, epoch
             self._next_offset, at = base_offset + delta + 1, end
@@ -137,34 +153,36 @@ class Entries:
 
     def add_lost(self, entry: Entry) -> None:
         """Keep the entry of a batch whose bytes are lost."""
-        self.unsaved[entry.position] = _HEADER.pack(*entry.header) + _marker(entry.control)
+        self._unsaved[entry.position] = _HEADER.pack(*entry.header) + _marker(entry.control)
 
     def forget_from(self, position: int) -> None:
         """Drop the unsaved entries from `position` on. The next batch continues nothing."""
-        self.unsaved = {at: header for at, header in self.unsaved.items() if at < position}
+        self._unsaved = {at: header for at, header in self.unsaved.items() if at < position}
+        self._saved_to = min(self._saved_to, position)
         self._next_offset = -1
 
     def saving(self, recovery_point: int) -> Callable[[], None]:
         """Work for a thread that appends the unsaved entries, without a sync. The work raises StorageError.
 
-        After a failure their batches stay unverified. The first work must end before the second begins.
+        An entry stays unsaved until a work has written it. So a work may fail, never run, or be overtaken.
         """
-        unsaved, self.unsaved = self.unsaved, {}
-        first_slot = self._slots
-        if first_slot is not None:
-            self._slots = first_slot + len(unsaved)
-        return partial(self._save, self.path, unsaved, first_slot, recovery_point)
+        return partial(self._save, self.path, dict(self.unsaved), recovery_point)
 
-    def _save(self, path: str, unsaved: dict[int, bytes], slot: int | None, recovery_point: int) -> None:
+    def _save(self, path: str, headers: dict[int, bytes], recovery_point: int) -> None:
+        with self._lock:
+            unsaved = {at: header for at, header in headers.items() if at >= self._saved_to}
+            if unsaved or not self._saved_to:
+                self._append(path, unsaved, recovery_point)
+                self._saved_to = max(unsaved, default=-1) + 1
+
+    def _append(self, path: str, unsaved: dict[int, bytes], recovery_point: int) -> None:
         seed = self._seed
         try:
             file = self._files.storage.open(path, create=True)
         except FileNotFoundError as error:
             raise StorageError(path, "the directory is gone") from error
         with contextlib.closing(file):
-            if slot is None:
-                slot = max(1, file.size() // SLOT)
-                self._slots = slot + len(unsaved)
+            slot = max(1, file.size() // SLOT)
             bodies = (_encode(position, header) for position, header in unsaved.items())
             data = b"".join(_seal(body, seed, number) for number, body in enumerate(bodies, slot))
             try:
@@ -180,7 +198,6 @@ class Entries:
         The file is then not complete, since a crash may keep the segment from following.
         """
         self.forget_from(position)
-        self._slots = None
         self._places.clear()
         return partial(self._truncate, self.path, position, recovery_point)
 

@@ -318,8 +318,10 @@ class _Walk:
         else:
             found = yield from _in_thread(partial(entries.saved_from, position, most), 0)
         for entry in found or entries.unsaved_from(position, most):
-            if self._offset <= entry.header.base_offset and entry.header.next_offset <= self._limit:
+            is_in_range = self._offset <= entry.header.base_offset and entry.header.next_offset <= self._limit
+            if is_in_range and entry.position >= position:  # so the walk always advances
                 self._entries.append(entry)
+                position = entry.position + entry.header.size
         self._has_more_entries = bool(self._entries)
 
     def _header_at(self, position: int) -> LogSteps[BatchHeader | None]:

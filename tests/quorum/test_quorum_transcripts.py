@@ -13,7 +13,7 @@ from kraft.server.quorum.raft.elections import Elections
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from logstore.disk.storage import StorageError
-from logstore.recovery.recovery import LogLoader
+from logstore.recovery import recovery
 from metadata.log import ProposalOutcome
 
 TERM_FILE = f"{DIRECTORY}/{LOG_DIRECTORY}/{STATE_FILE}"
@@ -98,7 +98,7 @@ TRANSCRIPTS = {
     ),
     power_loss_follows_a_failed_sync: (
         1,
-        Mutant("committed records are lost", ((LogLoader, "_write_again", lambda *_: None),)),
+        Mutant("committed records are lost", ((recovery, "_write_again", lambda *_: None),)),
     ),
 }
 """The number of voters, and the bug, described by the assertion that it fails."""

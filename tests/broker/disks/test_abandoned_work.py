@@ -8,6 +8,7 @@ from uuid import UUID
 
 import pytest
 
+from logstore.changes import run_job
 from logstore.config import LogConfig
 from logstore.steps import run
 from tests.broker.disks.two_disks import FIRST, Machine
@@ -30,7 +31,9 @@ def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.Monkey
             goes_on.wait(10)
 
     monkeypatch.setattr(storage, "rename", hanging_rename)
-    running = machine.directories.file_jobs.running(("t", 0), next(queued_jobs(log)))
+    jobs = queued_jobs(log)
+    run_job(next(jobs))  # saves the entries
+    running = machine.directories.file_jobs.running(("t", 0), next(jobs))
     with running as job, ThreadPoolExecutor(2) as threads:
         rolling = threads.submit(job)
         assert hangs.wait(10)

@@ -219,8 +219,7 @@ async def test_a_follower_that_truncates_is_cleaned_another_time() -> None:
 async def test_a_log_whose_cleaning_makes_no_progress_blocks_no_other() -> None:
     broker = Broker()
     repaired, other = broker.host("repaired"), broker.host("other", count=6)
-    repaired.log.integrity.damaged[0] = 0
-    with repaired.log.repairing(12, 4096):
+    with repaired.log._content.cleaned_segment(0, 4096):  # as in a repair
         async with running(broker.cleaner.run()):
             await broker.cleaned()
     assert (repaired.log.compaction.cleaned_to, other.log.compaction.cleaned_to) == (0, 3)

@@ -91,8 +91,9 @@ async def test_appends_go_on_and_only_their_commit_waits() -> None:
     replica, lags = machine.replica(), []
 
     def write() -> None:
-        machine.write(1)
-        lags.append(replica.log.end_offset - replica.high_watermark)
+        if len(lags) < 20 or replica.holds.on_commits:  # a write at every sync would outrun the copy
+            machine.write(1)
+            lags.append(replica.log.end_offset - replica.high_watermark)
 
     machine.storage.during_sync, machine.storage.syncs_on_loop = write, 0
     await machine.finish_moves()

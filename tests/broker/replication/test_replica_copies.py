@@ -14,9 +14,11 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log
+from logstore.steps import run
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.rotten_logs import verify_all
 
 NOW_MS = 1_700_000_000_000
 KEY = (bytes(15) + b"\x01", 0)
@@ -52,16 +54,16 @@ def serving() -> Fixture:
     return Fixture()
 
 
-def test_all_that_is_committed_is_given_piece_by_piece(serving: Fixture) -> None:
+def test_all_batches_are_given_piece_by_piece_also_above_the_high_watermark(serving: Fixture) -> None:
     offset, found = 0, []
-    while offset < COMMITTED:
-        reply = serving.ask(*KEY, offset, COMMITTED)
+    while offset < 10:
+        reply = serving.ask(*KEY, offset, 10)
         (part,) = reply.payload
         found += [header.base_offset for _, header in headers(part.bytes())]
         copied = CopyReply.from_wire(reply.value)
         assert copied.next_offset > offset
         offset = copied.next_offset
-    assert found == list(range(COMMITTED))
+    assert found == list(range(10))
 
 
 def test_where_nothing_is_left_the_reply_goes_on_behind_it(serving: Fixture) -> None:
@@ -72,7 +74,7 @@ def test_where_nothing_is_left_the_reply_goes_on_behind_it(serving: Fixture) -> 
 @pytest.mark.parametrize(
     ("asked", "code"),
     [
-        ((*KEY, 0, COMMITTED + 1), ErrorCode.OFFSET_NOT_AVAILABLE),
+        ((*KEY, 10, 11), ErrorCode.POSITION_OUT_OF_RANGE),
         ((*KEY, -1, COMMITTED), ErrorCode.OFFSET_OUT_OF_RANGE),
         ((KEY[0], 1, 0, 1), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
         ((bytes(16), 0, 0, 1), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
@@ -90,19 +92,26 @@ def test_a_request_that_cannot_be_served_is_refused(
     assert not serving.failures
 
 
-def test_a_corrupt_batch_is_not_copied(serving: Fixture) -> None:
+def refusal(serving: Fixture, offset: int, up_to: int) -> ErrorCode:
+    with pytest.raises(KafkaError) as refused:
+        serving.ask(*KEY, offset, up_to)
+    return refused.value.code
+
+
+def test_a_corrupt_batch_counts_as_missing_only_once_it_is_verified(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
     serving.log.integrity.mark_all_unchecked()
-    with pytest.raises(KafkaError) as refused:
-        serving.ask(*KEY, 0, COMMITTED)
-    assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
+    assert refusal(serving, 0, COMMITTED) == ErrorCode.OFFSET_NOT_AVAILABLE
+    verify_all(serving.log, run)
+    assert refusal(serving, 0, COMMITTED) == ErrorCode.CORRUPT_MESSAGE
 
 
 def test_a_batch_with_a_higher_offset_is_not_copied_in_place_of_its_successor(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 7 + 7)  # 0 becomes 1
-    with pytest.raises(KafkaError):
-        serving.log.integrity.salvage(0)
-    found = serving.log.integrity.salvage(1)
+    serving.log.integrity.mark_all_unchecked()
+    verify_all(serving.log, run)
+    assert refusal(serving, 0, COMMITTED) == ErrorCode.CORRUPT_MESSAGE
+    (found,) = serving.ask(*KEY, 1, COMMITTED).payload
     assert found.position == found.size
 
 
@@ -110,12 +119,10 @@ def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: F
     """The requester would treat the batch as compacted and drop it permanently."""
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # a bit of the batch's last offset
     serving.log.integrity.mark_all_unchecked()
-    with pytest.raises(KafkaError) as refused:
-        serving.ask(*KEY, 0, 1)
-    assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
+    assert refusal(serving, 0, 1) == ErrorCode.OFFSET_NOT_AVAILABLE
 
 
-@pytest.mark.parametrize("value", [4, [4], ["4", []], [4, [[1, 2, 3]]], [4, [1]]])
+@pytest.mark.parametrize("value", [4, [4], ["4", []], [4, False], [4, 1]])
 def test_a_malformed_reply_is_refused(value: Any) -> None:
     with pytest.raises(KafkaError) as refused:
         CopyReply.from_wire(value)

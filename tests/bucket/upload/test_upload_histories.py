@@ -12,10 +12,10 @@ from kraft.server.broker.bucket.upload.uploader import Uploader
 from logstore.config import LogConfig
 from logstore.disk.page_cache import PageCache
 from logstore.epochs import EpochCache
-from logstore.segments.scan import control_of
 from logstore.producers.snapshots import decode_snapshot
 from logstore.remote.producer_layers import merge_layers
 from logstore.segments.aborted import AbortedTransactions
+from logstore.segments.scan import control_of
 from replication.topic_holds import configure_replica
 from tests.bucket.upload import leaders
 from tests.bucket.upload.leaders import COMPACTED, Leader, clean, elect, end_transaction, retain, write

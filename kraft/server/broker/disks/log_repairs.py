@@ -166,7 +166,7 @@ class LogRepairs:
                 await until_ready(busy)
             if deleted_to or busy is None:
                 log.integrity.refresh()
-                return True
+                return log.torn_at != offset
         return False
 
 

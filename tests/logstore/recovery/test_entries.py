@@ -1,0 +1,149 @@
+"""The entries beside a segment: they convict a batch that disagrees, and their own faults convict nothing."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.records import build_batch
+from logstore.disk.storage import StorageFullError
+from logstore.log import Log
+from logstore.segments.entries import SLOT
+from logstore.steps import run
+from tests.rotten_logs import DIRECTORY, NOW_MS, WITH_ENTRIES, Replica, readable, repair_all, verify_all
+
+CONFIG = replace(WITH_ENTRIES, segment_bytes=1 << 20)
+SEGMENT, ENTRIES = (f"{DIRECTORY}/{0:020}{suffix}" for suffix in (".log", ".entries"))
+SIZE = len(build_batch([(NOW_MS, b"k", bytes(40))]))
+
+
+def put(log, count, epoch=0, value=bytes(40)):
+    for _ in range(count):
+        log.append_as_leader(build_batch([(NOW_MS, b"k", value)]), epoch, NOW_MS)
+
+
+def stopped(count=10, **batch):
+    replica = Replica(CONFIG)
+    put(replica.log, count, **batch)
+    replica.close_cleanly()
+    return replica
+
+
+def verified(replica, **keywords):
+    log = replica.log = replica.open(**keywords)
+    log.integrity.mark_all_unchecked()
+    verify_all(log, run)
+    return log
+
+
+def damage_in(log):
+    return [(each.start, each.end) for each in log.integrity.ranges]
+
+
+def entered(log):
+    return [entry.header.base_offset for entry in log.view.segments[0].entries.saved_from(0, 1000)]
+
+
+@pytest.mark.parametrize("batch", [0, 4, 9])
+@pytest.mark.parametrize("byte", [7, 11, 15, 16, 70], ids=["offset", "length", "epoch", "magic", "record"])
+def test_any_field_of_a_batch_costs_only_that_batch(batch, byte):
+    replica = stopped()
+    replica.storage.flip_bit(SEGMENT, 8 * (batch * SIZE + byte) + 6)
+    log = verified(replica, recovery_point=10)
+    assert (damage_in(log), log.end_offset, log.is_barred) == ([(batch, batch + 1)], 10, False)
+    assert set(readable(log)) == set(range(10)) - {batch}
+    put(log, 1)
+
+
+def test_an_intact_batch_of_another_log_is_damage():
+    replica, other = stopped(), stopped(value=b"x" * 40)
+    foreign = other.storage.open(SEGMENT).read_at(3 * SIZE, 2 * SIZE)
+    replica.storage.open(SEGMENT).write_at(3 * SIZE, foreign)
+    assert damage_in(verified(replica, recovery_point=10)) == [(3, 5)]
+
+
+@pytest.mark.parametrize("fault", ["missing", "torn", "flipped", "of another partition"])
+def test_faulty_entries_are_no_damage(fault):
+    replica = stopped()
+    storage = replica.storage
+    if fault == "missing":
+        storage.remove(ENTRIES)
+    elif fault == "torn":
+        storage.open(ENTRIES).truncate(5 * SLOT + 9)
+    elif fault == "flipped":
+        storage.flip_bit(ENTRIES, 8 * (3 * SLOT + 7))
+    else:
+        other = Log.open(storage, "/data/u-0", CONFIG, now_ms=NOW_MS, identity=b"another")
+        put(other, 10, value=b"x" * 40)
+        other.close(clean=True)
+        storage.rename(f"/data/u-0/{0:020}.entries", ENTRIES)
+    log = verified(replica, recovery_point=10)
+    assert (damage_in(log), log.is_barred, len(readable(log))) == ([], False, 10)
+
+
+def test_no_entry_outlives_a_truncation():
+    replica = stopped()
+    log = verified(replica, recovery_point=10)
+    log.truncate_to(4)
+    put(log, 3, epoch=1, value=b"y" * 40)
+    replica.storage.kill()
+    log = verified(replica, recovery_point=4)
+    assert (damage_in(log), log.end_offset) == ([], 7)
+
+
+@pytest.mark.parametrize("earlier_save", ["is overtaken", "never runs"])
+def test_each_batch_gets_one_entry_in_order(earlier_save):
+    replica = Replica(CONFIG)
+    log = replica.log
+    put(log, 10)
+    save = log.view.segments[0].entries.saving(0)
+    put(log, 5, epoch=1)  # saves at once
+    if earlier_save == "is overtaken":
+        save()
+    replica.close_cleanly()
+    assert entered(replica.open(recovery_point=15)) == list(range(15))
+
+
+def test_a_failed_save_loses_no_entry(monkeypatch):
+    replica = Replica(CONFIG)
+    put(replica.log, 10)
+
+    def refuse(path, **_):
+        raise StorageFullError(path, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(replica.storage, "open", refuse)
+        with pytest.raises(StorageFullError):
+            put(replica.log, 1, epoch=1)
+    replica.close_cleanly()
+    assert entered(replica.open(recovery_point=10)) == list(range(10))
+
+
+def torn_at(batch):
+    """A killed replica, in which an unsynced batch without an entry is bad."""
+    replica = Replica(CONFIG)
+    put(replica.log, 10)
+    replica.storage.kill()
+    replica.storage.flip_bit(SEGMENT, 8 * (batch * SIZE + 70))
+    return replica, verified(replica)
+
+
+def test_an_unsynced_hole_bars_the_log_until_a_replica_fills_it():
+    (_, log), (_, source) = torn_at(3), torn_at(6)
+    assert (log.is_barred, log.torn_at, log.end_offset, log.recovered) == (True, 3, 10, None)
+    repair_all(log, source, run)
+    assert (log.is_barred, log.torn_at, len(readable(log))) == (False, None, 10)
+
+
+def test_a_hole_that_no_replica_fills_stays_until_the_log_is_cut():
+    (_, log), (_, source) = torn_at(3), torn_at(3)
+    repair_all(log, source, run)
+    assert (log.is_barred, log.torn_at) == (True, 3)
+    log.truncate_to(3)
+    run(log.lift_bar())
+    assert (log.is_barred, log.end_offset) == (False, 3)
+
+
+def test_a_bad_last_batch_without_an_entry_is_a_torn_write():
+    _, log = torn_at(9)
+    assert (log.is_barred, log.end_offset, log.recovered.was_synced) == (False, 9, False)
