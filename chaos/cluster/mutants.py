@@ -290,7 +290,7 @@ MUTANTS: Mapping[str, Mutant] = {
             Edit(
                 "logstore.recovery.recovery:LogLoader.load",
                 "clean and self._load_last(recovery_point)",
-                "self._load_last(0)",
+                "self._load_last(0) or True",
             ),
         ),
         scenarios.TORN_SEGMENTS,

@@ -39,7 +39,8 @@ from chaos.judge.anomalies import Judgement
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.aliases import TopicIdPartition
-from logstore.recovery import repair
+from kraft.server.broker.disks.log_repairs import LogRepairs
+from logstore.recovery.repair import RepairTooLarge
 from metadata.controller import brokers
 from replication.partition import LocalReplica
 
@@ -53,7 +54,6 @@ FREQUENT_EXPIRY = dict.fromkeys(
     "2000",
 )
 """The settings of a history with wrong clocks. Nothing is old enough to expire by a right clock."""
-LARGE_SEGMENTS = Mutant("every segment is too large for a repair", ((repair, "MAX_SPAN", 0),))
 SHORT_DUPLICATE_WAIT = Mutant("three simulated broker sessions", ((brokers, "DUPLICATE_WAIT", 6.0),))
 SHORTER = 0.6
 """The share of a plan's length that a history takes. The faults are frequent, and the end is long."""
@@ -61,6 +61,13 @@ NOTICED = 2.5
 """Seconds in which brokers notice a full disk."""
 FIRST_READER = 95
 FIRST_WRITER = 96
+
+
+async def _too_large(*_: object) -> bool:
+    raise RepairTooLarge("the range to repair has too many bytes for one segment")
+
+
+LARGE_SEGMENTS = Mutant("every segment is too large for a repair", ((LogRepairs, "_run", _too_large),))
 
 
 class DamageHistory(ClusterHistory):

@@ -35,18 +35,27 @@ class DamageInvariants(ReplicationInvariants):
         self._cluster = view
         self._committed_ends: dict[tuple[int, TopicIdPartition], tuple[LocalReplica, int]] = {}
         """Each replica when it was last observed, and its high watermark then."""
+        self._log_ends: dict[tuple[int, TopicIdPartition], tuple[LocalReplica, int]] = {}
 
     def observe(self, partitions: Iterable[LocalReplica], *, after_power_loss: bool) -> None:
         """See `ReplicationInvariants`. No intact copy may lose its first records."""
         partitions = list(partitions)
         for each in partitions:
             directory = log_directory(each.topic, each.index)
-            if each.log.changes.next_kind is not ChangeKind.APPEND:  # a thread writes before the end moves
+            if not self._may_be_appending(each):
                 self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
+            self._log_ends[each.local_id, each.key] = each, each.log.end_offset
             if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
                 raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
             self._check_committed_end(each)
         super().observe(partitions, after_power_loss=after_power_loss)
+
+    def _may_be_appending(self, replica: LocalReplica) -> bool:
+        """Whether a thread may have written behind the log end. An append that rolls is a barrier."""
+        observed, end = self._log_ends.get((replica.local_id, replica.key), (None, 0))
+        was_cut = observed is not replica or replica.log.end_offset < end
+        kind = replica.log.changes.next_kind
+        return kind is ChangeKind.APPEND or (kind is ChangeKind.BARRIER and not was_cut)
 
     def _check_committed_end(self, replica: LocalReplica) -> None:
         """A harmed copy may lack records. But while it runs and is electable, it gives up no offsets."""

@@ -25,7 +25,6 @@ from replication.fetches import sessions
 _ABSENCE = "logstore.recovery.absence:Expected."
 _INTEGRITY = "logstore.recovery.integrity:Integrity."
 _LOADER = "logstore.recovery.recovery:LogLoader."
-_REPAIR = "logstore.recovery.repair:_Repair."
 _WALK = "logstore.segments.walk:_Walk."
 
 
@@ -47,7 +46,10 @@ def _read_and_judge_later(
 MUTANTS: Mapping[str, Mutant] = {
     "first-segment-passes-for-deleted": Mutant(
         "a log without its first segment begins at the next one, and the followers adopt that start",
-        ((Expected, "missing_first_segment", _nothing),),
+        (
+            (Expected, "missing_first_segment", _nothing),
+            Edit(f"{_LOADER}_open_segments", ", *_offsets_in(names, ENTRIES)", ""),
+        ),
         scenarios.LOST_SEGMENTS,
     ),
     "hole-passes-for-compaction": Mutant(
@@ -134,17 +136,6 @@ MUTANTS: Mapping[str, Mutant] = {
             ),
         ),
         scenarios.STOPPED_PAIRS,
-    ),
-    "repair-takes-any-batch": Mutant(
-        "a repair takes an uncommitted batch of another leader epoch",
-        (
-            Edit(
-                f"{_REPAIR}_copy_of",
-                "is_first = ",
-                "return header.base_offset == offset\n            is_first = ",
-            ),
-        ),
-        scenarios.DIVERGED_SOURCES,
     ),
     "scrubber-reads-the-cache": Mutant(
         "the periodic verification does not read the medium",

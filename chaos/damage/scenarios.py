@@ -61,5 +61,3 @@ LOST_HEADERS = _everywhere(
 )
 FOREIGN_PAGES = _everywhere(STOPPED, FOREIGN, replicas=2)
 ROTTING_MEDIA = _everywhere(RUNNING, FLIP, replicas=2, spares_cache=True, is_interrupted=False)
-DIVERGED_SOURCES = _everywhere(KILLED, ZEROS, replicas=2, min_isr=1, lagging=1, most_harms=4, batches=8)
-LAGGING_COMPACTIONS = _everywhere(STOPPED, ZEROS, replicas=2, min_isr=1, lagging=1, compacts=True)

@@ -43,7 +43,6 @@ FIRST_SEEDS = {
     "namesake-checkpoints": 3,
     "move-omits-last-records": 22,
     "rotten-checkpoint-trusted": 2,
-    "first-segment-passes-for-deleted": 4,
     "truncation-ends-before-damage": 22,
     "last-leader-wins": 3,
     "offsets-expire-by-a-jump": 6,

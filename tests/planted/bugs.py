@@ -300,6 +300,14 @@ BUGS = {
         "sdk/schemas/test_avro_resolution.py",
         "test_resolution_to_a_derived_schema[string to bytes-dataclass]",
     ),
+    # A repair keeps the log's own history.
+    "repair-takes-any-batch": PlantedEdit(
+        "logstore.recovery.repair:_Repair._copy_of",
+        "content.epochs.contradict(offset, header.partition_leader_epoch)",
+        "False",
+        "logstore/recovery/test_foreign_copies.py",
+        "test_a_hole_is_not_filled_from_another_leader_epoch",
+    ),
     # A failed read is evidence of nothing.
     "failed-read-cuts-a-log": PlantedEdit(
         "logstore.segments.segment_files:SegmentFiles.tolerates",

@@ -1,0 +1,19 @@
+"""A replica with another history has batches at the right offsets, which a repair must not take."""
+
+from __future__ import annotations
+
+from tests.rotten_logs import SMALL, Replica, append, readable, repair_all, rot
+
+
+def test_a_hole_is_not_filled_from_another_leader_epoch(do_all):
+    damaged, diverged = Replica(SMALL), Replica(SMALL)
+    for number in range(12):
+        append(damaged.log, number, 2)
+        append(diverged.log, number, 1)
+    written = readable(damaged.log)
+    rot(damaged, damaged.segments()[0], 70)
+
+    repair_all(damaged.log, diverged.log, do_all)
+
+    assert [each[:2] for each in damaged.log.integrity.ranges] == [(0, 1)]
+    assert readable(damaged.log) == {offset: batch for offset, batch in written.items() if offset}
