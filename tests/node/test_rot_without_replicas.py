@@ -55,7 +55,7 @@ async def test_the_batches_around_a_corrupt_batch_are_served(
     starts = [position for position, _ in headers(content)]
     content[starts[3] - 1] ^= 1
     path.write_bytes(content)
-    partition.log.integrity.mark_all_unverified()
+    partition.log.integrity.mark_all_unchecked()
     assert await fetch(port, 0) == (ErrorCode.NONE, [0, 1])
     assert await fetch(port, 2) == (ErrorCode.CORRUPT_MESSAGE, [])
     assert await fetch(port, 3) == (ErrorCode.NONE, [3])
