@@ -12,6 +12,11 @@ def replaced(subject: str) -> KafkaError:
     return KafkaError(ErrorCode.INCONSISTENT_CLUSTER_ID, f"{subject}: {REPLACED}")
 
 
+def closed() -> KafkaError:
+    """The error of a record whose producer was closed before the record was stored."""
+    return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the producer is closed")
+
+
 class OutcomeUnknownError(KafkaError):
     """A request was sent, and the client cannot find out whether it was executed."""
 

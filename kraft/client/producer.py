@@ -45,7 +45,9 @@ class IdempotentProducer:
         self.outbox = Outbox(
             cluster, self.options, self.identity, on_acknowledged or ignore, self._failed, clock_ms
         )
+        self.outbox.know_identity(self._known_identity)
         self._identity: asyncio.Task[Producer] | None = None
+        self._issued: Producer | None = None
         self._issued_after = 0
         """The cluster's `replacements` when the producer got its id."""
         self._last_failure: KafkaError | None = None
@@ -119,6 +121,9 @@ class IdempotentProducer:
         if self._last_failure is not None and self._last_failure is not known:
             raise self._last_failure
 
+    def _known_identity(self) -> Producer | None:
+        return self._issued if self._issued_after == self.cluster.replacements else None
+
     async def identity(self) -> Producer:
         """The producer id and epoch, once for each cluster; raises KafkaError after `delivery_timeout`."""
         asked, is_outdated = self._identity, self._issued_after != self.cluster.replacements
@@ -148,7 +153,8 @@ class IdempotentProducer:
             code = ErrorCode.of(response.error_code)
             if code is ErrorCode.NONE:
                 self._issued_after = self.cluster.replacements
-                return Producer(response.producer_id, response.producer_epoch)
+                self._issued = Producer(response.producer_id, response.producer_epoch)
+                return self._issued
             if not code.retriable:
                 raise KafkaError(code, "no producer id")
             self.cluster.events.retry(ApiKey.INIT_PRODUCER_ID, "the producer", code, backoff)

@@ -1,7 +1,7 @@
 """The transactional producer: writes records and a group's offsets atomically (KIP-98).
 
 With `transaction.version` 2, brokers add partitions to the transaction implicitly, and each transaction has
-its own epoch (KIP-890). Otherwise the producer adds each partition by a request. Errors are classified as in
+its own epoch (KIP-890). Otherwise the producer adds new partitions by a request. Errors are classified as in
 Kafka's producer: a fatal error requires closing, an abortable error requires an abort.
 """
 
@@ -107,6 +107,7 @@ class TransactionalProducer:
         self._outbox = Outbox(
             cluster, self.options, self._identity, on_acknowledged or ignore, self._lane_failed, clock_ms
         )
+        self._outbox.know_identity(lambda: None if self._to_add else self._producer)
         self._coordinator = Coordinator(cluster, CoordinatorType.TRANSACTION, transactional_id)
         self._groups: dict[str, Coordinator] = {}
         self._producer = requests.NOBODY
@@ -117,6 +118,8 @@ class TransactionalProducer:
         self._begun = False
         """Whether the coordinator may know of the open transaction."""
         self._added: set[TopicPartition] = set()
+        self._to_add: set[TopicPartition] = set()
+        """Partitions with records that wait until one request has added all of them."""
         self._adding = asyncio.Lock()
 
     async def __aenter__(self) -> Self:
@@ -201,6 +204,7 @@ class TransactionalProducer:
         self.state = Open()
         self._begun = False
         self._added.clear()
+        self._to_add.clear()
 
     async def send(
         self,
@@ -217,23 +221,15 @@ class TransactionalProducer:
         self._must_be_open()
         if partition is None:
             partition = await self._outbox.partition_for(topic, key)
-        if not self._implicit and (topic, partition) not in self._added:
-            await self._add(TopicPartition(topic, partition))
-        self._begun = True
+        if self._implicit:
+            self._begun = True
+        elif (topic, partition) not in self._added:
+            self._to_add.add(TopicPartition(topic, partition))
         try:
             return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers, compression)
         except KafkaError:
             self._must_be_open()  # raises the error as fatal or abortable
             raise
-
-    async def _add(self, partition: TopicPartition) -> None:
-        async with self._adding:
-            if partition not in self._added:
-                request = requests.add_partition_request(self.transactional_id, self._producer, partition)
-                await self._step(
-                    self._ask(ApiKey.ADD_PARTITIONS_TO_TXN, request, requests.add_partition_error)
-                )
-                self._added.add(partition)
 
     async def send_offsets(
         self,
@@ -344,6 +340,18 @@ class TransactionalProducer:
             self._must_be_open()
 
     async def _identity(self) -> Producer:
+        """The lanes ask for this before they send, so their new partitions are added here."""
+        async with self._adding:
+            while partitions := sorted(self._to_add):
+                request = requests.add_partition_request(self.transactional_id, self._producer, *partitions)
+                try:
+                    await self._ask(ApiKey.ADD_PARTITIONS_TO_TXN, request, requests.add_partition_error)
+                except KafkaError as error:
+                    self._break(error, _FATAL)
+                    raise KafkaError(error.code, error.message) from error  # no record was sent
+                self._begun = True
+                self._added.update(partitions)
+                self._to_add.difference_update(partitions)
         return self._producer
 
     def _lane_failed(self, error: KafkaError) -> None:

@@ -14,15 +14,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache
 from itertools import repeat
 
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.kernels.murmur import divide_by_key, partition_for_key
 from kafkawire.priorities import split_priority
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
@@ -31,7 +31,6 @@ from kraft.client.errors import OutcomeUnknownError, replaced
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
 from kraft.client.producing.outbox import HeaderList, wall_clock_ms
-from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
 from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordTooLargeError, explain
 from kraft.sdk.failure_callbacks import FailureCallback, FailureCallbacks, check_callback
 from kraft.sdk.flows.durations import Duration, seconds
@@ -47,9 +46,6 @@ _STICKY_BYTES = 16 * 1024
 
 _TURN_MS = 4
 """Milliseconds for which a loop of `send_soon` may keep the event loop to itself."""
-
-_SHORT_KEY = 256
-_remembered_partition = lru_cache(4096)(partition_for_key)
 
 Pending = deque[tuple[PendingBatch, range]]
 """The batches that hold one caller's records, with the indexes of those records."""
@@ -128,7 +124,7 @@ class RecordSender:
             raise explain(error) from error.__cause__
 
     async def send_soon(self, record: EncodedRecord, on_failure: FailureCallback | None = None) -> None:
-        """Queue a record that nobody awaits. Yields to the loop with each batch, and after `_TURN_MS`."""
+        """Queue a record that nobody awaits. Yields to the loop if a batch is due, and after `_TURN_MS`."""
         check_callback(on_failure)
         self._raise_lost([record.topic], "This record was not queued, because ")
         partition, batch, indexes = await self._queue(record)
@@ -136,7 +132,7 @@ class RecordSender:
             self._outbox.linger(record.topic, partition)
         if on_failure is not None:
             self._callbacks.add(batch, indexes, on_failure)
-        if indexes.start == 0 or wall_clock_ms() > self._turn_ends_ms:
+        if (indexes.start == 0 and self._outbox.has_due_batches) or wall_clock_ms() > self._turn_ends_ms:
             await asyncio.sleep(0)
             self._turn_ends_ms = wall_clock_ms() + _TURN_MS
 
@@ -159,8 +155,7 @@ class RecordSender:
             if partition is None:
                 if (known := self._cluster.topics.get(topic)) is None:
                     return False
-                choose = _remembered_partition if len(key) <= _SHORT_KEY else partition_for_key
-                partition = choose(key, len(known.partitions))
+                partition = partition_for_key(key, len(known.partitions))
         record = (now if timestamp is None else timestamp, key, value)
         if headers:
             return self._outbox.append(topic, partition, (*record, headers), size + headers_size(headers))
@@ -231,7 +226,7 @@ class RecordSender:
         return places
 
     def _shares(
-        self, chunk: EncodedChunk, count: int, records: Sequence[NewRecord], sizes: Sequence[int]
+        self, chunk: EncodedChunk, count: int, records: list[NewRecord], sizes: list[int]
     ) -> Iterator[tuple[int, Sequence[NewRecord], Sequence[int]]]:
         """Divide a chunk's records and their sizes among `count` partitions."""
         if chunk.partition is not None or count == 1:
@@ -242,13 +237,9 @@ class RecordSender:
                 run = slice(start, start + step)
                 yield self._outbox.rotate(chunk.topic, count), records[run], sizes[run]
         else:
-            partitions = partitions_for_keys((key for key in chunk.keys if key is not None), count)
             keyless = self._outbox.rotate(chunk.topic, count)
-            members = defaultdict(list)
-            for index, key in enumerate(chunk.keys):
-                members[keyless if key is None else partitions[key]].append(index)
-            for partition, indexes in members.items():
-                yield partition, [records[each] for each in indexes], [sizes[each] for each in indexes]
+            for partition, share in divide_by_key(records, sizes, count, keyless).items():
+                yield partition, *share
 
     async def acknowledged(self, pending: Pending) -> None:
         """Wait for all records in `pending`, and raise the first failure."""

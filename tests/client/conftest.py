@@ -207,7 +207,15 @@ class FakeCluster:
     def produce(self, node_id: int, request: Any) -> Any:
         response_class = messages.response_class(ApiKey.PRODUCE)
         topic_class = response_class.TopicProduceResponse
-        data = request.topic_data[0].partition_data[0]
+        results = [self._produced(node_id, data) for data in request.topic_data[0].partition_data]
+        if self.swallow and not all(each.error_code for each in results):
+            self.swallow -= 1
+            return None
+        return response_class(
+            responses=[topic_class(name=TOPIC, partition_responses=results)], throttle_time_ms=0
+        )
+
+    def _produced(self, node_id: int, data: Any) -> Any:
         partition = self.partitions[data.index]
         if self.failures:
             code, base = self.failures.popleft(), -1
@@ -215,10 +223,7 @@ class FakeCluster:
             code, base = ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
         else:
             code, base = partition.append(bytes(data.records))
-            if self.swallow:
-                self.swallow -= 1
-                return None
-        result = topic_class.PartitionProduceResponse(
+        return messages.response_class(ApiKey.PRODUCE).TopicProduceResponse.PartitionProduceResponse(
             index=data.index,
             error_code=code,
             base_offset=base,
@@ -226,9 +231,6 @@ class FakeCluster:
             log_start_offset=0,
             record_errors=[],
             error_message=None,
-        )
-        return response_class(
-            responses=[topic_class(name=TOPIC, partition_responses=[result])], throttle_time_ms=0
         )
 
     def list_offsets(self, node_id: int, request: Any) -> Any:

@@ -50,7 +50,7 @@ class PendingBatch:
         "size",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self.records: list[NewRecord] = []
         self.size = BATCH_OVERHEAD
         self.attempts = 0
@@ -65,7 +65,7 @@ class PendingBatch:
         """The start of each part, and the end of the last. A part that waits again may take new records."""
         self.error: KafkaError | None = None
         self._waiters: list[asyncio.Future[None]] = []
-        self.acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self.acknowledged: asyncio.Future[int] = (loop or asyncio.get_running_loop()).create_future()
 
     def add(self, record: NewRecord, size: int) -> Delivery:
         """Append a record of `size` bytes."""

@@ -16,8 +16,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import msgspec
 
@@ -25,20 +25,27 @@ from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError, error_name
 from kafkawire.frequent.produce_client import ProduceResponse
-from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
-from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError  # noqa: PLC0414
-from kraft.client.errors import replaced
+from kraft.client.errors import OutcomeUnknownError, closed, replaced
 from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
+from kraft.client.producing.dispatcher import Cause, Dispatcher, Wait, refresh_if_possible
+from kraft.client.retries import FIRST_BACKOFF
+
+__all__ = ["MAX_IN_FLIGHT", "Acknowledged", "Lane", "LaneContext", "ProducerOptions", "closed", "ignore"]
+# Released names of this module:
+__all__ += ["CONNECTION_FAILURES", "Connection", "OutcomeUnknownError", "refresh_if_possible", "watched"]
+__all__ += ["ProducePartition", "ProduceRequest", "ProduceResponse"]
 
 MAX_IN_FLIGHT = 5
 _MAX_EPOCH = 0x7FFF
 _LONG_IDLE = 60.0
 
+_STORED = (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER)
 _TOO_LARGE = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _BAD_RECORDS = (*_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP)
 _BAD_SEQUENCE = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID)
@@ -65,7 +72,8 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     """Producer settings. Sizes are bytes, times are seconds.
 
     After `stall_check` without a response, the producer checks whether the partition has a new leader. A
-    paused broker keeps its connections open. New partitions are noticed after `metadata_max_age`.
+    paused broker keeps its connections open. New partitions are noticed after `metadata_max_age`. A request
+    takes the batches of further partitions up to `request_size`.
     """
 
     batch_size: int = 256 * 1024
@@ -75,12 +83,18 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     delivery_timeout: float = 120.0
     stall_check: float = 1.0
     metadata_max_age: float = 300.0
+    request_size: int = 1_000_000
+
+
+def ignore(_: object) -> None:
+    """A callback that does nothing."""
 
 
 class LaneContext(msgspec.Struct, frozen=True):
     """Settings and callbacks that all lanes of a producer share.
 
     - `identity` returns the producer id and epoch. Sequence numbers restart when either changes.
+    - `known_identity` returns them if that needs no wait, and else None.
     - `released` is called for every batch that leaves a lane, stored or not.
     - `failed` is called with the error that failed the batches of a lane.
     - With a `transactional_id`, batches are transactional. `newest` is the highest Produce version to use.
@@ -98,28 +112,22 @@ class LaneContext(msgspec.Struct, frozen=True):
     newest: int | None = None
     isolating: bool = False
     check_send: Callable[[], None] | None = None
-
-
-def closed() -> KafkaError:
-    """The error of a record whose producer was closed before the record was stored."""
-    return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the producer is closed")
-
-
-class _RetryError(Exception):
-    """The attempt failed with a retriable error."""
-
-    def __init__(self, code: ErrorCode = ErrorCode.REQUEST_TIMED_OUT) -> None:
-        super().__init__()
-        self.code = code
+    known_identity: Callable[[], Producer | None] = lambda: None
 
 
 class Lane:
-    """All batches of one partition that are not acknowledged, oldest first."""
+    """All batches of one partition that are not acknowledged, oldest first.
 
-    def __init__(self, context: LaneContext, topic: str, partition: int) -> None:
+    A lane only decides. Its `dispatcher` sends, waits and pauses for all lanes of the producer.
+    """
+
+    def __init__(
+        self, context: LaneContext, topic: str, partition: int, dispatcher: Dispatcher | None = None
+    ) -> None:
         self.topic = topic
         self.partition = partition
         self._context = context
+        self._dispatcher = dispatcher or Dispatcher(context)
         self._storage_refusal = float("-inf"), ""
         """Loop time and reason of the last KAFKA_STORAGE_ERROR, which may explain a timeout."""
         options, transactional = context.options, context.transactional_id is not None
@@ -127,20 +135,40 @@ class Lane:
             options.batch_size, options.compression, context.released, transactional=transactional
         )
         self._waiting, self._sealed = self.queue.waiting, self.queue.sealed
+        self.in_flight: deque[Wait] = deque()
+        """The unanswered requests, for the oldest sealed batches."""
+        self.holder: asyncio.Task[None] | Wait | None = None
+        """What the lane waits for before it sends again."""
+        self.failure: KafkaError | None = None
+        """The error that the lane raises instead of taking records."""
         self._window = 1
         self._epoch_bumps = 0
         self._replacements = context.cluster.replacements
-        self._failure: KafkaError | None = None
-        self._due = asyncio.Event()
-        self._empty = asyncio.Event()
-        self._linger: asyncio.Handle | None = None
+        self._leader: Leader | None = None
+        self._failed_leader: Leader | None = None
+        self._refusal: tuple[KafkaError, ProduceResult] | None = None
+        """The refusal of the oldest batch, while the responses to later batches are awaited."""
+        self._refused_with = 0
+        """The number of those later batches."""
+        self._retries: Backoff | None = None
+        self._lookups: Backoff | None = None
+        self._is_hurried = False
+        self._is_identified = False
+        """Whether the batches have their producer id and epoch. An empty lane asks for both again."""
+        self._has_ended = False
         self._last_progress = 0.0
-        self.task = self._start()
+        self._waiters: list[asyncio.Future[None]] = []
 
-    def _start(self) -> asyncio.Task[None]:
-        task = asyncio.create_task(self._run())
-        task.add_done_callback(self._ended)
-        return task
+    @property
+    def task(self) -> asyncio.Future[None]:  # deprecated
+        """The task that holds the lane, or else a future that is done."""
+        if isinstance(self.holder, asyncio.Task):
+            return self.holder
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        done.set_result(None)
+        return done
+
+    # -- for the producer -------------------------------------------------------------------------
 
     @property
     def batch_is_full(self) -> bool:
@@ -174,96 +202,286 @@ class Lane:
 
         Without `lingers`, the caller must call `hurry` or `linger` next.
         """
-        if self._failure is not None:
-            raise self._report(self._failure)
+        if self.failure is not None:
+            raise self._report(self.failure)
         if size > self.queue.room:
             self._waiting.append(PendingBatch())
-            self._restart_if_cancelled()
+            self._dispatcher.active[self] = None
             if len(self._waiting) > 1:
-                self._due.set()
-            elif lingers:
+                self._dispatcher.offer(self)
+            if lingers:
                 self.linger()
         return self._waiting[-1]
 
     def linger(self) -> None:
-        """Send the only waiting batch when the linger time ends."""
-        if self._linger is None and len(self._waiting) == 1:
-            loop, linger = asyncio.get_running_loop(), self._context.options.linger
-            self._linger = (
-                loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
-            )
-
-    def _restart_if_cancelled(self) -> None:
-        """Restart the task of an isolating lane: many programs cancel all tasks before they flush."""
-        if self._context.isolating and self.task.cancelled() and not self.is_empty:
-            self.task = self._start()
-
-    def _end_linger(self) -> None:
-        self._linger = None
-        self._due.set()
+        """Send the waiting batches within the linger time."""
+        if not self._is_hurried:
+            self._dispatcher.linger(self)
 
     def hurry(self) -> None:
         """Send waiting batches without lingering."""
-        self._due.set()
+        if self._waiting:
+            self._is_hurried = True
+            if self.may_send:
+                self._dispatcher.offer(self)
 
     async def drained(self) -> None:
         """Wait until the lane is empty. A failed lane raises its error."""
         while not self.is_empty:
-            self._due.set()
-            self._empty.clear()
-            await self._empty.wait()
-        if self._failure is not None:
-            raise self._report(self._failure)
+            await self._emptied()
+        if self.failure is not None:
+            raise self._report(self.failure)
+
+    async def _emptied(self) -> None:
+        self.hurry()
+        self._is_hurried = True  # also for the records that are added meanwhile
+        self._waiters.append(waiter := asyncio.get_running_loop().create_future())
+        await waiter
 
     def _report(self, failure: KafkaError) -> KafkaError:
         """Return the failure for raising. Outside transactions, a running lane then takes records again."""
-        if self._context.transactional_id is None and not self.task.done() and not self.task.cancelling():
-            self._failure = None
+        if not self._has_ended:
+            self.failure = None
+            self._dispatcher.active.pop(self, None)
         return failure
 
     async def abandon(self, error: KafkaError, patience: float) -> None:
         """End the lane. Unsent batches fail with `error`; batches in flight get `patience` seconds."""
-        self._failure = error
+        self.failure, self._has_ended = error, True
         self.queue.fail_waiting(error)
-        try:
-            async with asyncio.timeout(patience):
-                while self._sealed and patience > 0:
-                    self._empty.clear()
-                    await self._empty.wait()
-        except TimeoutError:
-            pass
+        if self._sealed and patience > 0:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(patience):
+                    await self._emptied()
         self.stop(error)
 
     def stop(self, error: KafkaError) -> None:
         """End the lane at once, and fail all its batches."""
-        if self._linger is not None:
-            self._linger.cancel()
-        self.task.cancel()
-        self._fail(error)
+        self.failure, self._has_ended = error, True
+        self._fail_all(error)
 
     def restart(self, error: KafkaError) -> None:
-        """Fail all batches of an isolating lane at once. The next record starts the lane's task again."""
+        """Fail all batches of an isolating lane at once. The lane takes later records."""
         if self._sealed:  # their sequence numbers are lost
             self._epoch_bumps = min(self._epoch_bumps + 1, _MAX_EPOCH)
-        self.task.cancel()
-        self.queue.fail_all(error)
-        self._empty.set()
+        self._fail_all(error)
 
-    async def _run(self) -> None:
-        while True:
-            await self._work()
+    def _fail_all(self, error: KafkaError) -> None:
+        self.in_flight.clear()
+        self.holder = self._refusal = None
+        self.queue.fail_all(error)
+        self._rest()
+
+    def _rest(self) -> None:
+        """Note that the lane is empty."""
+        self._is_identified = self._is_hurried = False
+        self._retries = self._lookups = None
+        if self.failure is None:
+            self._dispatcher.active.pop(self, None)
+        while self._waiters:
+            if not (waiter := self._waiters.pop()).done():
+                waiter.set_result(None)
+
+    # -- for the dispatcher -----------------------------------------------------------------------
+
+    @property
+    def may_send(self) -> bool:
+        """Whether a batch is due. A partial batch waits while others are in flight, and grows meanwhile."""
+        flying = len(self.in_flight)
+        if flying >= self._window or self.holder is not None or self._refusal is not None:
+            return False
+        waiting = len(self._waiting)
+        return flying < len(self._sealed) or waiting > 1 or (waiting == 1 and self._is_hurried and not flying)
+
+    @property
+    def deadline(self) -> float:
+        """The loop's time at which the batches fail, unless the lane makes progress."""
+        return self._last_progress + self._context.options.delivery_timeout
+
+    @property
+    def has_new_leader(self) -> bool:
+        """Whether the metadata no longer name the leader to which the lane sends."""
+        return self._context.cluster.known_leader(self.topic, self.partition) != self._leader
+
+    @property
+    def doubts_leader(self) -> bool:
+        """Whether the metadata name no leader, or the leader that has failed."""
+        return self._context.cluster.known_leader(self.topic, self.partition) in (None, self._failed_leader)
+
+    def prepare(self, now: float) -> bool:
+        """Get ready for a first request. False means that the lane needs `identify`, or has failed."""
+        context = self._context
+        # A transaction stays with its producer id, which a new cluster's coordinator then refuses.
+        if self._replacements != context.cluster.replacements and context.transactional_id is None:
+            self._leave_former_cluster()
+        if not self._is_identified and not self.is_empty and (identity := context.known_identity()):
+            self.identify(identity, now)
+        return self._is_identified
+
+    def _leave_former_cluster(self) -> None:
+        """Fail the batches that were sent. Unless the lane is isolating, later batches fail too."""
+        self._replacements = self._context.cluster.replacements
+        error = replaced(f"{self.topic}-{self.partition}")
+        if self._sealed and not self._context.isolating:
+            self.give_up(error)
+        else:
+            self.queue.unseal(0, error)
+            self._begin_anew()
+
+    def _begin_anew(self) -> None:
+        """Send the remaining batches at once, under the present producer id and epoch."""
+        self._is_identified, self._is_hurried = False, True
+        if self.is_empty:
+            self._rest()
+
+    def identify(self, identity: Producer, now: float) -> None:
+        """Give the batches their producer id and epoch, and start the time of their delivery."""
+        if self._epoch_bumps:
+            identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
+        if self.queue.identify(identity) or now - self._last_progress > _LONG_IDLE:
+            self._window = 1
+        self._last_progress, self._is_identified = now, True
+
+    def choose_leader(self) -> Leader | None:
+        """The leader for the next requests, from the cached metadata."""
+        self._leader = self._context.cluster.known_leader(self.topic, self.partition)
+        return self._leader
+
+    def next_batch(self) -> bytes | None:
+        """The bytes of the batch that is due. None if the batch cannot be encoded, which fails the lane."""
+        flying = len(self.in_flight)
+        if flying == len(self._sealed):
             try:
-                await self._send_all()
-            except KafkaError as error:
-                keeps_epoch = self._take_back_sequences(error)
-                self._fail(error)
-                self._context.failed(error)
-                if self._context.transactional_id is not None or self._epoch_bumps >= _MAX_EPOCH:
-                    return
-                if self._context.isolating:
-                    self._failure = None
-                # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).
-                self._epoch_bumps += not keeps_epoch
+                self.queue.seal()
+            except Exception as mistake:  # noqa: BLE001 - the root of the lane's work; its senders get the error
+                self.give_up(mistake)
+                return None
+            if not self._waiting and not self._waiters:
+                self._is_hurried = False
+        return self._sealed[flying].encoded
+
+    def note_sent(self, request: Wait) -> None:
+        """Note that the `next_batch` leaves in a request."""
+        self._sealed[len(self.in_flight)].attempts += 1
+        self.in_flight.append(request)
+
+    def note_progress(self, moment: float) -> None:
+        """Let the time of delivery count from `moment`, if that is later."""
+        self._last_progress = max(self._last_progress, moment)
+
+    def take_result(self, result: ProduceResult, now: float) -> ErrorCode | None:
+        """Handle the result of the oldest request. Returns the error code if the lane must retry."""
+        self.in_flight.popleft()
+        try:
+            if self._refusal is not None:
+                if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
+                    self._sealed[self._refused_with - len(self.in_flight)].attempts -= 1
+            elif result.error_code in _STORED:
+                self._acknowledge(-1 if result.error_code else result.base_offset, now)
+            elif (code := ErrorCode.of(result.error_code)).retriable:
+                if code is ErrorCode.KAFKA_STORAGE_ERROR:
+                    self._storage_refusal = now, result.error_message or code.name
+                return code
+            else:
+                self._note_refusal(code, result)
+            if self._refusal is not None and not self.in_flight:
+                self._recover(*self._refusal)
+        except Exception as failure:  # noqa: BLE001 - the root of the lane's work; its senders get the error
+            self.give_up(failure)
+        if not self._sealed and not self._waiting:
+            self._rest()
+        elif self.may_send:
+            self._dispatcher.offer(self)
+        return None
+
+    def _acknowledge(self, base_offset: int, now: float) -> None:
+        self._last_progress, self._window = now, MAX_IN_FLIGHT
+        self._retries = None  # a busy lane meets each failover with brief pauses
+        batch = self.queue.acknowledge_oldest(base_offset)
+        if self._context.acknowledged is not ignore:
+            count = len(batch.records)
+            self._context.acknowledged(Acknowledged(self.topic, self.partition, base_offset, count))
+
+    def _note_refusal(self, code: ErrorCode, result: ProduceResult) -> None:
+        """After bad records or a bad sequence, later responses tell whether their batches are stored."""
+        if code is not ErrorCode.UNKNOWN_SERVER_ERROR:  # that error does not prove that nothing is stored
+            self._sealed[0].attempts -= 1
+        is_denied = code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        reason = _denial(self.topic) if is_denied else error_name(result.error_code)
+        error = KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or reason}")
+        if code not in _BAD_RECORDS + _BAD_SEQUENCE:
+            raise error
+        self._refusal, self._refused_with = (error, result), len(self.in_flight)
+
+    def _recover(self, error: KafkaError, result: ProduceResult) -> None:
+        """Continue after the oldest batch was refused, or raise the error to fail all batches."""
+        refused, self._window, self._refusal, self._is_hurried = self._sealed[0], 1, None, True
+        is_certain = not any(batch.attempts for batch in self._sealed)
+        isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
+        if error.code in _TOO_LARGE and len(refused.records) > 1:
+            self.queue.split_oldest()
+        elif isolating and error.code in _BAD_RECORDS:
+            name = f"{self.topic}-{self.partition}"
+            reasons = {at: f"{name}: {why}" if why else error.message for at, why in result.record_errors}
+            self.queue.refuse_oldest(error, reasons)
+            if not is_certain:
+                self._epoch_bumps += 1
+                self._begin_anew()
+        elif isolating and is_certain and error.code in _BAD_SEQUENCE and refused.sequence:
+            self.queue.unseal(0, error)  # the leader has lost the producer's state
+            self._epoch_bumps += 1
+            self._begin_anew()
+        else:
+            raise error
+
+    def pause_for_retry(self, cause: Cause, now: float) -> float:
+        """Give up the requests in flight, and return the seconds until all sealed batches go again."""
+        self.in_flight.clear()
+        options = self._context.cluster.options
+        self._refusal = self._lookups = None
+        # CONCURRENT_TRANSACTIONS means that markers are being written; the leader has not changed.
+        self._failed_leader = None if cause is ErrorCode.CONCURRENT_TRANSACTIONS else self._leader
+        self._retries = self._retries or Backoff(options.retry)
+        return self._pause(ApiKey.PRODUCE, self._retries, cause, now)
+
+    def pause_for_leader(self, cause: Cause, now: float) -> float:
+        """The seconds until the next lookup of the leader."""
+        self._lookups = self._lookups or Backoff(self._context.cluster.options.retry)
+        return self._pause(ApiKey.METADATA, self._lookups, cause, now)
+
+    def _pause(self, key: ApiKey, backoff: Backoff, cause: Cause, now: float) -> float:
+        cluster = self._context.cluster
+        cluster.events.retry(key, f"{self.topic}-{self.partition}", cause, backoff)
+        pause = backoff.fail(now, policy=cluster.options.retry_for(cause))
+        return min(pause, max(self.deadline - now, FIRST_BACKOFF))
+
+    def time_out(self) -> None:
+        """Fail all batches, because the `deadline` has passed."""
+        if self._context.isolating and self.topic not in self._context.cluster.topics:
+            self.give_up(KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic} was deleted"))
+            return
+        limit = self._context.options.delivery_timeout
+        message = f"no success within {limit} s for {self.topic}-{self.partition}"
+        refused_at, reason = self._storage_refusal
+        if refused_at >= self._last_progress:
+            message += f": {reason}"
+        self.give_up(KafkaError(ErrorCode.REQUEST_TIMED_OUT, message))
+
+    def give_up(self, failure: BaseException) -> None:
+        """Fail all batches. A failure that is no KafkaError is a mistake, and ends the lane."""
+        context = self._context
+        if isinstance(failure, KafkaError):
+            error = failure
+        else:
+            error = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, repr(failure))
+            error.__cause__, self._has_ended = failure, True
+        self._has_ended |= context.transactional_id is not None or self._epoch_bumps >= _MAX_EPOCH
+        if not self._take_back_sequences(error):
+            # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).
+            self._epoch_bumps += 1
+        self.failure = None if context.isolating and not self._has_ended else error
+        self._fail_all(error)
+        context.failed(error)
 
     def _take_back_sequences(self, error: KafkaError) -> bool:
         """Free the sequence numbers of denied batches. Senders that keep trying would use up the epochs."""
@@ -273,207 +491,6 @@ class Lane:
         if self._sealed:
             self.queue.unseal(self._sealed[0].sequence, error)
         return True
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        """Fail all pending batches when the lane's task ends, so that no caller waits forever."""
-        if self._failure is not None:
-            return
-        if task.cancelled() and self._context.isolating:
-            self._restart_if_cancelled()
-            return
-        mistake = None if task.cancelled() else task.exception()
-        error = closed() if mistake is None else KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, repr(mistake))
-        error.__cause__ = mistake
-        self._fail(error)
-        if mistake is not None:
-            self._context.failed(error)
-
-    async def _send_all(self) -> None:
-        """Send all batches, across leader changes; raises KafkaError after `delivery_timeout`."""
-        cluster = self._context.cluster
-        if self._is_in_former_cluster:
-            self._leave_former_cluster()
-        identity = await self._context.identity()
-        if self._epoch_bumps:
-            identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
-        now = asyncio.get_running_loop().time()
-        if self.queue.identify(identity) or now - self._last_progress > _LONG_IDLE:
-            self._window = 1
-        self._last_progress = now
-        leader = cluster.known_leader(self.topic, self.partition)
-        failed: Leader | None = None
-        backoff, progress = Backoff(cluster.options.retry), self._last_progress
-        while True:
-            if leader is None:
-                leader = await self._find_leader(failed)
-            if self._is_in_former_cluster:
-                return None
-            try:
-                return await self._send_to(leader)
-            except (_RetryError, *CONNECTION_FAILURES) as failure:
-                cause = failure.code if isinstance(failure, _RetryError) else failure
-            if progress != self._last_progress:  # a busy lane meets each failover with brief pauses
-                progress = self._last_progress
-                backoff.reset()
-            # CONCURRENT_TRANSACTIONS means that markers are being written; the leader has not changed.
-            if cause is not ErrorCode.CONCURRENT_TRANSACTIONS or self._is_late:
-                failed, leader = leader, None
-            cluster.events.retry(ApiKey.PRODUCE, f"{self.topic}-{self.partition}", cause, backoff)
-            deadline = progress + self._context.options.delivery_timeout
-            await backoff.pause(until=deadline, policy=cluster.options.retry_for(cause))
-
-    @property
-    def _is_in_former_cluster(self) -> bool:
-        """A transaction stays with its producer id, which the new cluster's coordinator then refuses."""
-        is_replaced = self._replacements != self._context.cluster.replacements
-        return is_replaced and self._context.transactional_id is None
-
-    def _leave_former_cluster(self) -> None:
-        """Fail the batches that were sent. Unless the lane is isolating, later batches fail too."""
-        self._replacements = self._context.cluster.replacements
-        error = replaced(f"{self.topic}-{self.partition}")
-        if self._sealed and not self._context.isolating:
-            raise error
-        self.queue.unseal(0, error)
-
-    @property
-    def _is_late(self) -> bool:
-        limit = self._last_progress + self._context.options.delivery_timeout
-        return asyncio.get_running_loop().time() > limit
-
-    async def _find_leader(self, failed: Leader | None) -> Leader:
-        limit = self._context.options.delivery_timeout
-        try:
-            async with asyncio.timeout_at(self._last_progress + limit):
-                return await self._context.cluster.leader(self.topic, self.partition, not_before=failed)
-        except TimeoutError:
-            if self._context.isolating and self.topic not in self._context.cluster.topics:
-                raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic} was deleted") from None
-            message = f"no success within {limit} s for {self.topic}-{self.partition}"
-            refused_at, reason = self._storage_refusal
-            if refused_at >= self._last_progress:
-                message += f": {reason}"
-            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, message) from None
-
-    async def _work(self) -> None:
-        while self.is_empty:
-            self._due.clear()
-            self._empty.set()
-            await self._due.wait()
-        if not self._sealed and len(self._waiting) == 1:
-            await self._due.wait()
-
-    async def _send_to(self, leader: Leader) -> None:
-        """Send batches to one leader and handle its responses, until the lane is empty or has a new epoch."""
-        cluster, sealed, bumps = self._context.cluster, self._sealed, self._epoch_bumps
-        connection = cluster.connected(leader.node_id) or await cluster.connection(leader.node_id)
-        in_flight: deque[asyncio.Future[Any]] = deque()
-        while not self.is_empty and bumps == self._epoch_bumps:
-            if not in_flight and connection.is_crowded:
-                await self._await_response(connection, connection.vacancy(), leader)
-                continue
-            while len(in_flight) < self._window and not connection.is_crowded:
-                if len(in_flight) == len(sealed):
-                    # A partial batch is sent only when nothing is in flight, so a busy lane fills batches.
-                    if len(self._waiting) <= bool(in_flight):
-                        break
-                    self.queue.seal()
-                in_flight.append(self._send(connection, sealed[len(in_flight)]))
-            response = await self._await_response(connection, in_flight.popleft(), leader)
-            if (error := self._handle_response(response)) is not None:
-                while in_flight and error.code in _BAD_RECORDS + _BAD_SEQUENCE:
-                    (result,) = (await self._await_response(connection, in_flight.pop(), leader)).results
-                    if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
-                        sealed[len(in_flight) + 1].attempts -= 1
-                self._recover(error, response.results[0].record_errors)
-
-    def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
-        context = self._context
-        if context.check_send is not None:
-            context.check_send()
-        batch.attempts += 1
-        request = ProduceRequest(
-            context.transactional_id,
-            -1,
-            int(context.cluster.options.request_timeout * 1000),
-            [ProducePartition(self.topic, self.partition, memoryview(batch.encoded))],
-        )
-        return connection.send(ApiKey.PRODUCE, request, context.newest)
-
-    async def _await_response(
-        self, connection: Connection, future: asyncio.Future[Any], leader: Leader
-    ) -> ProduceResponse:
-        """Await a response. A leader change raises _RetryError; a timeout closes the connection."""
-        cluster = self._context.cluster
-        loop = asyncio.get_running_loop()
-        began = loop.time()
-
-        async def check_stall() -> _RetryError | None:
-            # A throttled connection makes progress, at the pace of its quota.
-            self._last_progress = max(self._last_progress, min(loop.time(), connection.throttled_until))
-            # On a slow network, a request may wait long behind the requests of other lanes.
-            due = max(began, connection.answered_at, connection.throttled_until)
-            if loop.time() > due + cluster.options.request_timeout:
-                connection.close()
-                return _RetryError()
-            await refresh_if_possible(cluster, self.topic)
-            is_moved = cluster.known_leader(self.topic, self.partition) != leader
-            return _RetryError() if is_moved or self._is_late else None
-
-        response: ProduceResponse = await watched(future, self._context.options.stall_check, check_stall)
-        return response
-
-    def _handle_response(self, response: ProduceResponse) -> KafkaError | None:
-        """Handle the response to the oldest batch; raises _RetryError, or returns a final refusal."""
-        (result,) = response.results
-        if result.error_code not in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
-            code = ErrorCode.of(result.error_code)
-            if code is ErrorCode.KAFKA_STORAGE_ERROR:
-                self._storage_refusal = asyncio.get_running_loop().time(), result.error_message or code.name
-            if code.retriable:
-                raise _RetryError(code)
-            if code is not ErrorCode.UNKNOWN_SERVER_ERROR:  # that error does not prove that nothing is stored
-                self._sealed[0].attempts -= 1
-            is_denied = code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            reason = _denial(self.topic) if is_denied else error_name(result.error_code)
-            return KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or reason}")
-        base_offset = -1 if result.error_code else result.base_offset
-        self._last_progress, self._window = asyncio.get_running_loop().time(), MAX_IN_FLIGHT
-        batch = self.queue.acknowledge_oldest(base_offset)
-        self._context.acknowledged(Acknowledged(self.topic, self.partition, base_offset, len(batch.records)))
-        return None
-
-    def _recover(self, error: KafkaError, record_errors: Iterable[tuple[int, str | None]]) -> None:
-        """Continue after the oldest batch was refused, or raise the error to fail all batches."""
-        refused, self._window = self._sealed[0], 1
-        is_certain = not any(batch.attempts for batch in self._sealed)
-        isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
-        if error.code in _TOO_LARGE and len(refused.records) > 1:
-            self.queue.split_oldest()
-        elif isolating and error.code in _BAD_RECORDS:
-            name = f"{self.topic}-{self.partition}"
-            reasons = {index: f"{name}: {why}" if why else error.message for index, why in record_errors}
-            self.queue.refuse_oldest(error, reasons)
-            if not is_certain:
-                self._epoch_bumps += 1
-        elif isolating and is_certain and error.code in _BAD_SEQUENCE and refused.sequence:
-            self.queue.unseal(0, error)  # the leader has lost the producer's state
-            self._epoch_bumps += 1
-        else:
-            raise error
-
-    def _fail(self, error: KafkaError) -> None:
-        self._failure = error
-        self.queue.fail_all(error)
-        self._empty.set()
-
-
-async def refresh_if_possible(cluster: ClusterClient, topic: str) -> None:
-    """Refresh the metadata, or keep the cached metadata if no broker responds."""
-    try:
-        await cluster.refresh([topic])
-    except (KafkaError, *CONNECTION_FAILURES):
-        return
 
 
 def _denial(topic: str) -> str:

@@ -26,6 +26,7 @@ from kraft.client.producing.batches import (
     headers_size,
     record_size,
 )
+from kraft.client.producing.dispatcher import Dispatcher
 from kraft.client.producing.lanes import (
     Acknowledged,
     Lane,
@@ -34,6 +35,7 @@ from kraft.client.producing.lanes import (
     closed,
     refresh_if_possible,
 )
+from kraft.client.producing.lanes import ignore as ignore  # noqa: PLC0414
 from kraft.client.producing.partitioning import partition_for_key
 
 HeaderList = list[tuple[str, bytes | None]]
@@ -46,10 +48,6 @@ _FEW_RECORDS_BYTES = MAX_RECORDS * RECORD_OVERHEAD
 def wall_clock_ms() -> int:
     """Milliseconds since the epoch."""
     return time.time_ns() // 1_000_000
-
-
-def ignore(_: object) -> None:
-    """A callback that does nothing."""
 
 
 class Outbox:
@@ -66,7 +64,8 @@ class Outbox:
     ) -> None:
         self._cluster = cluster
         self._options = options
-        self._context = LaneContext(cluster, options, identity, on_acknowledged, self._released, on_failed)
+        context = LaneContext(cluster, options, identity, on_acknowledged, self._released, on_failed)
+        self._dispatcher = Dispatcher(context)
         self._clock_ms = clock_ms
         self._lanes: dict[tuple[str, int], Lane] = {}
         self.rotation: dict[str, int] = {}
@@ -81,17 +80,29 @@ class Outbox:
     @property
     def is_empty(self) -> bool:
         """True if no batch is waiting or in flight."""
-        return all(lane.is_empty for lane in self._lanes.values())
+        return all(lane.is_empty for lane in self._dispatcher.active)
 
     @property
     def pending_records(self) -> int:
         """The number of records that are waiting or in flight."""
-        return sum(lane.pending_records for lane in self._lanes.values())
+        return sum(lane.pending_records for lane in self._dispatcher.active)
 
     @property
     def is_full(self) -> bool:
         """True while senders must wait for `room`."""
         return self._buffered > self._options.buffer_size
+
+    @property
+    def has_due_batches(self) -> bool:
+        """True if batches leave as soon as the caller yields to the event loop."""
+        return self._dispatcher.has_due_lanes or self._dispatcher.is_linger_over
+
+    def _configure(self, **changes: object) -> None:
+        self._dispatcher.context = replace(self._dispatcher.context, **changes)
+
+    def know_identity(self, known: Callable[[], Producer | None]) -> None:
+        """Save a task for each round of requests; see `LaneContext`. Call this before the first record."""
+        self._configure(known_identity=known)
 
     def isolate_failures(self, on_lost: Callable[[KafkaError, int], None]) -> None:
         """Serve independent senders: a refused record fails alone, and later calls do not raise its error.
@@ -102,16 +113,16 @@ class Outbox:
 
     def isolate_topics(self, on_lost: Callable[[KafkaError, int, str], None]) -> None:
         """Like `isolate_failures`. `on_lost` also gets the records' topic."""
-        self._context = replace(self._context, isolating=True, failed=ignore)
+        self._configure(isolating=True, failed=ignore)
         self._on_lost = on_lost
 
     def write_transactions(self, transactional_id: str, newest: int) -> None:
         """Make later records transactional, and send them with Produce versions up to `newest`."""
-        self._context = replace(self._context, transactional_id=transactional_id, newest=newest)
+        self._configure(transactional_id=transactional_id, newest=newest)
 
     def check_each_send(self, check: Callable[[], None]) -> None:
         """Call `check` right before each request; see `LaneContext`. Call this before the first record."""
-        self._context = replace(self._context, check_send=check)
+        self._configure(check_send=check)
 
     async def add(
         self,
@@ -139,7 +150,8 @@ class Outbox:
         self._buffered += size
         if delivery.begins_batch:
             self._refresh_if_old(topic)
-            await asyncio.sleep(0)  # lets the previous batch be sent, even if the caller never yields
+            if self.has_due_batches:
+                await asyncio.sleep(0)  # lets them be sent, even if the caller never yields
         return delivery
 
     async def room(self) -> None:
@@ -151,10 +163,12 @@ class Outbox:
             await self._room.wait()
 
     def append(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
-        """Add a record only if a waiting batch and the buffer have room. None is the rotating partition."""
+        """Add a record only if that needs nothing of the event loop. None is the rotating partition."""
         lane = self._lanes.get((topic, self.rotation.get(topic, 0) if partition is None else partition))
-        if lane is None or not (queue := lane.queue).waiting or self._buffered > self._options.buffer_size:
+        if self._buffered > self._options.buffer_size:
             return False
+        if lane is None or not (queue := lane.queue).waiting:
+            return self._begin_batch(topic, partition, record, size)
         # No call lies between the checks and the change, so a signal handler cannot seal the batch meanwhile.
         batch = queue.waiting[-1]
         if batch.size + size > queue.batch_size or batch.size > _FEW_RECORDS_BYTES:
@@ -162,6 +176,27 @@ class Outbox:
         batch.size += size
         self._buffered += size
         batch.records.append(record)
+        return True
+
+    def _begin_batch(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
+        """While the linger timer runs, a lane's first batch needs no timer, and so no event loop."""
+        dispatcher, known = self._dispatcher, self._cluster.topics.get(topic)
+        if dispatcher.linger_timer is None or known is None or topic not in self.rotation:
+            return False
+        if partition is None:
+            partition = self.rotate(topic, len(known.partitions))
+        elif partition >= len(known.partitions):
+            return False
+        lane, batch = self._lane(topic, partition), PendingBatch(dispatcher.loop)
+        batch.records.append(record)
+        batch.size += size
+        queue = lane.queue
+        # As in `append`, no call lies between the checks and the change.
+        if dispatcher.linger_timer is None or queue.waiting or lane.failure or batch.size > queue.batch_size:
+            return False
+        dispatcher.lingering[lane] = dispatcher.active[lane] = None
+        self._buffered += size
+        queue.waiting.append(batch)
         return True
 
     def extend(
@@ -203,14 +238,14 @@ class Outbox:
         if lane is None:
             if self._closed:
                 raise closed()
-            context = replace(self._context, released=partial(self._released, topic=topic))
-            lane = self._lanes[topic, partition] = Lane(context, topic, partition)
+            context = replace(self._dispatcher.context, released=partial(self._released, topic=topic))
+            lane = self._lanes[topic, partition] = Lane(context, topic, partition, self._dispatcher)
         return lane
 
     def hurry(self, *partitions: tuple[str, int]) -> None:
         """Send the waiting batches of these partitions, or of all partitions, without lingering."""
-        for partition in partitions or self._lanes:
-            self._lanes[partition].hurry()
+        for lane in map(self._lanes.__getitem__, partitions) if partitions else self._dispatcher.active:
+            lane.hurry()
 
     def linger(self, topic: str, partition: int) -> None:
         """Send the waiting batch of a partition when the linger time ends."""
@@ -218,7 +253,7 @@ class Outbox:
 
     def batches(self) -> list[PendingBatch]:
         """All batches that are waiting or in flight."""
-        return [batch for lane in self._lanes.values() for batch in lane.queue]
+        return [batch for lane in self._dispatcher.active for batch in lane.queue]
 
     def _refresh_if_old(self, topic: str) -> None:
         age = asyncio.get_running_loop().time() - self._cluster.refreshed_at
@@ -254,7 +289,7 @@ class Outbox:
 
     async def flush(self) -> None:
         """Wait until every record is stored or has failed; raises the error of the first failed lane."""
-        lanes = list(self._lanes.values())
+        lanes = list(self._dispatcher.active)
         self.hurry()
         failures = []
         for lane in lanes:
@@ -275,11 +310,13 @@ class Outbox:
         finally:
             for lane in lanes.values():
                 lane.stop(error)
-            await asyncio.gather(*(lane.task for lane in lanes.values()), return_exceptions=True)
+                self._dispatcher.active.pop(lane, None)
+            if not self._lanes:  # a sender may have come meanwhile
+                await asyncio.gather(*self._dispatcher.reset(), return_exceptions=True)
 
     def waiting_partitions(self) -> list[tuple[str, int]]:
         """The topics and partitions that have records waiting or in flight."""
-        return [partition for partition, lane in self._lanes.items() if not lane.is_empty]
+        return [(lane.topic, lane.partition) for lane in self._dispatcher.active if not lane.is_empty]
 
     def fail(self, topic: str, partition: int, error: KafkaError) -> None:
         """Fail all records of one partition. The partition takes later records."""
@@ -288,12 +325,12 @@ class Outbox:
     async def close(self) -> None:
         """Stop at once; pending deliveries fail."""
         self._closed = True
-        tasks = [lane.task for lane in self._lanes.values()]
+        for lane in self._lanes.values():
+            lane.stop(closed())
+        tasks = self._dispatcher.reset()
         if self._refreshing is not None:
             tasks.append(self._refreshing)
             self._refreshing.cancel()
-        for lane in self._lanes.values():
-            lane.stop(closed())
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _released(self, batch: PendingBatch, topic: str = "") -> None:

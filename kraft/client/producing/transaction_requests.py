@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import groupby
 
 from kafkawire.apis import ApiKey  # noqa: F401 - a released name of this module
 from kafkawire.errors import ErrorCode
@@ -36,25 +37,27 @@ def init_request(transactional_id: str, timeout: float, producer: Producer = NOB
 
 
 def add_partition_request(
-    transactional_id: str, producer: Producer, partition: TopicPartition
+    transactional_id: str, producer: Producer, partition: TopicPartition, *more: TopicPartition
 ) -> AddPartitionsToTxnRequest:
-    """Add a partition to the transaction; needed below `transaction.version` 2."""
-    topic = AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(
-        name=partition.topic, partitions=[partition.partition]
-    )
+    """Add partitions to the transaction; needed below `transaction.version` 2."""
+    topics = [
+        AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(name, [each.partition for each in run])
+        for name, run in groupby(sorted((partition, *more)), lambda each: each.topic)
+    ]
     return AddPartitionsToTxnRequest(
         v3_and_below_transactional_id=transactional_id,
         v3_and_below_producer_id=producer.producer_id,
         v3_and_below_producer_epoch=producer.epoch,
-        v3_and_below_topics=[topic],
+        v3_and_below_topics=topics,
     )
 
 
 def add_partition_error(response: AddPartitionsToTxnResponse) -> ErrorCode:
-    """The error code of the only partition in the response."""
-    return ErrorCode.of(
-        response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
-    )
+    """The first error. The other partitions of a refused request have OPERATION_NOT_ATTEMPTED."""
+    topics = response.results_by_topic_v3_and_below
+    codes = [each.partition_error_code for topic in topics for each in topic.results_by_partition]
+    errors = [ErrorCode.of(code) for code in codes if code]
+    return min(errors, key=lambda code: code is ErrorCode.OPERATION_NOT_ATTEMPTED, default=ErrorCode.NONE)
 
 
 def add_offsets_request(transactional_id: str, producer: Producer, group_id: str) -> AddOffsetsToTxnRequest:

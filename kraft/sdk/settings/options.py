@@ -70,6 +70,7 @@ def producer_options(settings: ClientSettings) -> ProducerOptions:
         **given_options(
             settings,
             batch_size="batch_size",
+            request_size="max_request_size",
             linger="linger_ms",
             buffer_size="buffer_memory",
             delivery_timeout="delivery_timeout_ms",
