@@ -71,10 +71,7 @@ class Consumer:
         fetcher = self.fetcher
         while not self._closed:
             self._before_fetching()
-            fetcher.start()
-            fetched = fetcher.take(max_records)
-            if fetched:
-                fetcher.start()
+            if fetched := fetcher.poll(max_records):
                 return fetched
             if not await self._bell.wait(until):
                 break

@@ -172,10 +172,7 @@ class GroupConsumer:
                 pass
             if self._closed:
                 break
-            fetcher.start()
-            fetched = fetcher.take(0 if self.is_holding_back else max_records)
-            if fetched:
-                fetcher.start()
+            if fetched := fetcher.poll(0 if self.is_holding_back else max_records):
                 return fetched
             self._membership.polled_at = math.inf
             try:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
+from kafkawire.batches.header import COMPRESSION_MASK
 from kafkawire.batches.old_formats import as_record_batches
 from kafkawire.batches.reader import check_record_count, records_section
 from kafkawire.errors import ErrorCode, KafkaError
@@ -120,7 +121,8 @@ def unpack(
         elif header.next_offset > position and not (
             header.is_transactional and header.producer_id in dropped
         ):
-            payload_at = None if origin is None or header.compression else origin + start + BATCH_OVERHEAD
+            is_compressed = header.attributes & COMPRESSION_MASK
+            payload_at = None if origin is None or is_compressed else origin + start + BATCH_OVERHEAD
             try:
                 batch = FetchedBatch(header, _payload(data, start, header), count, payload_at)
                 if not lazy:
@@ -131,7 +133,7 @@ def unpack(
                 raise batch_error(header, error) from error
             taken.append(batch)
             count += header.record_count
-            if header.compression:
+            if is_compressed:
                 size += len(batch.payload)
         if header.next_offset > position:
             position = header.next_offset
@@ -143,9 +145,12 @@ def unpack(
 def _payload(data: memoryview, start: int, header: BatchHeader) -> Buffer:
     if not check_crc(data, start, header):
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "wrong checksum")
-    payload: Buffer = data[start + BATCH_OVERHEAD : start + header.size]
-    if header.compression or header.size < _SHARED_BATCH:
+    size = header.size
+    payload: Buffer = data[start + BATCH_OVERHEAD : start + size]
+    if header.attributes & COMPRESSION_MASK:
         payload = records_section(header, data, start)
+    elif size < _SHARED_BATCH:
+        payload = bytes(payload)
     check_record_count(payload, header)
     return payload
 

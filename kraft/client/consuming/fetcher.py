@@ -10,7 +10,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -52,8 +54,16 @@ MAX_CHUNKS = 2
 _BRIEF_WAIT = 0.01
 """Seconds that a fetch may wait if it omits a partition with a backlog, which the next fetch must serve."""
 
+_VISITS_PER_POLL = 4
+"""Partitions that `start` visits for each `poll`, on average, while records are buffered."""
+_LONGEST_REST = 0.05
+"""Seconds after which `poll` runs `start` in any case."""
+
 _QUICK_MISSES = 5
 """Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
+
+_Positions = dict[TopicPartition, Found]
+_SharedLookup = Callable[[TopicPartition], Awaitable[Found | None]]
 
 
 class FetchOptions(FetchRequestOptions, frozen=True):
@@ -102,6 +112,12 @@ class Fetcher:
         self._leaders = LeaderCheck(cluster, bell)
         self._purpose = cluster.new_purpose("fetch")
         self._tracked: dict[TopicPartition, PartitionBuffer] = {}
+        self._takable: dict[TopicPartition, None] = {}
+        """The partitions that may have records or an error, the least recently served first."""
+        self._polls = 0
+        self._started_at = -math.inf
+        self._metadata: tuple[float, int] | None = None
+        """The cluster's `refreshed_at` and `replacements` at the latest `start`."""
         self._has_packed = False
         self._in_flight: set[int] = set()
         self._opening: set[int] = set()
@@ -196,11 +212,34 @@ class Fetcher:
         self._opening.clear()
         return tasks
 
+    def poll(self, max_records: int | None = None) -> list[Fetched]:
+        """`take`, with `start` as often as that is needed.
+
+        `start` visits every partition. While records are buffered, it therefore runs only in some of the
+        polls. New metadata need a visit at once, because a new leader may lack the buffered records.
+        """
+        cluster, now = self._cluster, asyncio.get_running_loop().time()
+        is_new = self._metadata != (cluster.refreshed_at, cluster.replacements)
+        fetched = [] if is_new else self.take(max_records)
+        if not fetched:
+            self.start()
+            fetched = self.take(max_records)
+        self._polls += 1
+        is_due = (
+            self._polls * _VISITS_PER_POLL >= len(self._tracked) or now > self._started_at + _LONGEST_REST
+        )
+        if fetched and is_due:
+            self.start()
+        return fetched
+
     def start(self) -> None:
         """Send a fetch to every leader that has fetchable partitions and no fetch in flight."""
+        self._polls, self._started_at = 0, asyncio.get_running_loop().time()
+        self._metadata = self._cluster.refreshed_at, self._cluster.replacements
         self._leaders.look()
         self._unpack()
         wanted: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
+        unplaced: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
         stale: set[TopicPartition] = set()
         backlogged: set[int] = set()
         buffered = 0
@@ -226,12 +265,14 @@ class Fetcher:
                 tracked.go_to(tracked.position)  # the new leader may lack the buffered records
             if leader is None or leader == tracked.failed:
                 stale.add(partition)
-            elif tracked.ahead is UNRESOLVED:
-                self._ask(partition, tracked, partial(self._reset, partition))
-            elif leader.epoch != tracked.checked_epoch and tracked.ahead.epoch >= 0:
-                self._ask(partition, tracked, partial(self._check_epoch, partition, tracked, leader.epoch))
+            elif tracked.ahead is UNRESOLVED or (
+                leader.epoch != tracked.checked_epoch and tracked.ahead.epoch >= 0
+            ):
+                unplaced.setdefault(leader.node_id, {})[partition] = (tracked, leader)
             elif leader.node_id not in self._in_flight:
                 wanted.setdefault(leader.node_id, {})[partition] = (tracked, leader)
+        for led in unplaced.values():
+            self._place(led)
         if buffered <= self._options.buffer_bytes:
             for node_id, led in wanted.items():
                 self._fetch(node_id, led, _BRIEF_WAIT if node_id in backlogged else self._options.max_wait)
@@ -269,8 +310,14 @@ class Fetcher:
             raise failure
         fetched: list[Fetched] = []
         left = max_records
-        for partition, tracked in list(self._tracked.items()):
-            if left == 0 or partition in self.paused or partition in self._held:
+        for partition in list(self._takable):
+            if left == 0:
+                break
+            tracked = self._tracked.get(partition)
+            if tracked is None or not (tracked.chunks or tracked.error):
+                del self._takable[partition]
+                continue
+            if partition in self.paused or partition in self._held:
                 continue
             if tracked.error is not None and not tracked.chunks and not fetched:
                 error, tracked.error = tracked.error, None
@@ -283,6 +330,7 @@ class Fetcher:
                     left = None if left is None else left - len(records)
                     # For fairness, a served partition moves to the end.
                     self._tracked[partition] = self._tracked.pop(partition)
+                    self._takable[partition] = self._takable.pop(partition)
         return fetched
 
     def take_reset(self, partition: TopicPartition) -> int | None:
@@ -373,6 +421,7 @@ class Fetcher:
             tracked.failed, tracked.cause = leader, code
         else:
             tracked.error = KafkaError(ErrorCode.of(code), f"{partition.topic}-{partition.partition}")
+            self._takable[partition] = None
 
     def _keep(self, tracked: PartitionBuffer, result: FetchResult) -> None:
         assert isinstance(result.records, Received)
@@ -411,11 +460,50 @@ class Fetcher:
                     where = f"{partition.topic}-{partition.partition}"
                     tracked.error = KafkaError(error.code, f"{where}: {error.message}")
                 room -= tracked.inflated
+                self._takable[partition] = None
                 self._bell.ring()
             tracked.detach()
             self._has_packed |= tracked.packed is not None
 
     # -- positions --------------------------------------------------------------------------------
+
+    def _place(self, led: LedPartitions) -> None:
+        """Find the missing positions of one leader's partitions, and validate their other positions."""
+        unresolved = [each for each, (tracked, _) in led.items() if tracked.ahead is UNRESOLVED]
+        epochs = {
+            each: tracked.ahead.epoch
+            for each, (tracked, leader) in led.items()
+            if 0 <= tracked.ahead.epoch <= leader.epoch
+        }
+        starts = ends = None
+        if len(unresolved) > 1 and (reset := self._options.reset) is not None:
+            starts = self._share(partial(self.lookup.after_reset, unresolved, reset))
+        if len(epochs) > 1:
+            ends = self._share(partial(self.lookup.epoch_ends, epochs))
+        for partition, (tracked, leader) in led.items():
+            if tracked.ahead is UNRESOLVED:
+                self._ask(partition, tracked, partial(self._reset, partition, starts))
+            else:
+                self._ask(
+                    partition, tracked, partial(self._check_epoch, partition, tracked, leader.epoch, ends)
+                )
+
+    def _share(self, look_up: Callable[[], Awaitable[_Positions]]) -> _SharedLookup:
+        """One lookup for many partitions. After a failure each asks alone, so that none delays another."""
+        found: _Positions = {}
+        done = asyncio.Event()
+
+        async def run() -> None:
+            with suppress(KafkaError, TimeoutError):
+                async with asyncio.timeout(self._options.stall):
+                    found.update(await look_up())
+
+        async def position_of(partition: TopicPartition) -> Found | None:
+            await done.wait()
+            return found.get(partition)
+
+        self._spawn(run()).add_done_callback(lambda _: done.set())
+        return position_of
 
     def _ask(
         self, partition: TopicPartition, tracked: PartitionBuffer, how: Callable[[], Awaitable[Found]]
@@ -428,7 +516,7 @@ class Fetcher:
         try:
             position = await how()
         except KafkaError as error:
-            tracked.error = error
+            tracked.error, self._takable[partition] = error, None
         else:
             if position != tracked.ahead:
                 self._log_jump(partition, tracked.position, position)
@@ -448,17 +536,21 @@ class Fetcher:
         await self._leaders.ask_all()  # a replaced leader lacks its successor's offsets
         return await self._reset(partition) if self._cluster.known_leader(*partition) == leader else at
 
-    async def _reset(self, partition: TopicPartition) -> Found:
+    async def _reset(self, partition: TopicPartition, shared: _SharedLookup | None = None) -> Found:
         if self._options.reset is None:
             where = f"{partition.topic}-{partition.partition}"
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{where} has no offset to start from")
-        return (await self.lookup.after_reset([partition], self._options.reset))[partition]
+        found = await shared(partition) if shared else None
+        return found or (await self.lookup.after_reset([partition], self._options.reset))[partition]
 
-    async def _check_epoch(self, partition: TopicPartition, tracked: PartitionBuffer, epoch: int) -> Found:
+    async def _check_epoch(
+        self, partition: TopicPartition, tracked: PartitionBuffer, epoch: int, shared: _SharedLookup | None
+    ) -> Found:
         """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""
         if epoch < tracked.ahead.epoch:  # a committed offset may be newer than the metadata
             await self._leaders.ask_all()
-        end = (await self.lookup.epoch_ends({partition: tracked.ahead.epoch}))[partition]
+        found = await shared(partition) if shared else None
+        end = found or (await self.lookup.epoch_ends({partition: tracked.ahead.epoch}))[partition]
         is_there = end.offset >= tracked.ahead.offset and end.epoch >= 0
         if not is_there and self._options.reset is None:
             where = f"{partition.topic}-{partition.partition} at {tracked.ahead.offset}"

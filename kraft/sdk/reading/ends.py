@@ -97,18 +97,29 @@ class FeedUntilEnd(Generic[K, V]):
     def __init__(self, runtime: ClientRuntime, feed: RecordFeed[K, V]) -> None:
         self.ends = EndOffsets(runtime, feed)
         self._feed = feed
+        self._cluster = runtime.cluster
+        self._flowing_since: float | None = None
+        """The metadata's `refreshed_at`, if the latest fill has found records, and none beyond the ends."""
 
     async def fill(self, max_wait: float, max_records: int) -> bool:
         """Like `RecordFeed.fill`. Also returns False at the end."""
         feed, handout = self._feed, self._feed.handout
         if feed.has_ended:
             return False
-        await self.ends.renew()
-        feed.consumer.fetcher.hold(self.ends.reached())
-        if not await feed.fill(min(max_wait, CHECK_INTERVAL) if self.ends.behind() else 0, max_records):
+        # While records flow, the next fill needs no look at every partition.
+        is_flowing = self._flowing_since == self._cluster.refreshed_at
+        self._flowing_since, refreshed_at = None, self._cluster.refreshed_at
+        if not is_flowing:
+            await self.ends.renew()
+            feed.consumer.fetcher.hold(self.ends.reached())
+        may_wait = not is_flowing and self.ends.behind()
+        if not await feed.fill(min(max_wait, CHECK_INTERVAL) if may_wait else 0, max_records):
             return False
-        handout.put_back_from(self.ends.offsets)
-        return bool(handout.ready or handout.waiting) or not await self._is_at_end()
+        has_surplus = handout.put_back_from(self.ends.offsets)
+        if handout.ready or handout.waiting:
+            self._flowing_since = None if has_surplus else refreshed_at
+            return True
+        return await self.fill(max_wait, max_records) if is_flowing else not await self._is_at_end()
 
     async def _is_at_end(self) -> bool:
         """Whether this reader has read its partitions, and its group has committed the other partitions."""

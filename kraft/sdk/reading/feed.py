@@ -291,6 +291,7 @@ class RecordFeed(Generic[K, V]):
         try:
             if time.monotonic() > self.turn_ends + _SLOW_HANDLER:
                 await asyncio.sleep(_CATCH_UP_PAUSE)
+            self.turn_ends = time.monotonic()  # after a failure, the waiting records may lack their schemas
             if max_records and (handout.waiting or handout.ready):
                 max_wait, max_records = 0, 0
             await self._poll(min(max_wait, self._longest_poll), max_records)

@@ -156,8 +156,11 @@ class Handout(Generic[K, V]):
                 self._fetcher.seek(partition, offset)
         self.discard(partitions)
 
-    def put_back_from(self, ends: Mapping[TopicPartition, int]) -> None:
-        """Return the waiting records at and after these offsets to the fetcher. Other partitions end at 0."""
+    def put_back_from(self, ends: Mapping[TopicPartition, int]) -> bool:
+        """Return the waiting records at and after these offsets to the fetcher. Other partitions end at 0.
+
+        True means that there were such records.
+        """
         kept: deque[Fetched] = deque()
         surplus: dict[TopicPartition, int] = {}
         for run in self.waiting:
@@ -170,6 +173,7 @@ class Handout(Generic[K, V]):
         self.waiting = kept
         for partition, offset in surplus.items():
             self._fetcher.seek(partition, offset)
+        return bool(surplus)
 
     async def prepare(self) -> None:
         """Let the serializers fetch the schemas of the waiting records."""

@@ -228,6 +228,10 @@ class TopicReader(Generic[K, V]):
     async def _next_batch(self, caller: RecordHolder, most: int) -> ConsumerRecords[K, V]:
         if self._handout.ready:
             self._handout.put_back(set(self.assignment))
+        if self._handout.waiting and monotonic() < self._feed.turn_ends and self._handling is None:
+            self._finish(caller)  # which may rewind, and so empty `waiting`
+            if self._handout.waiting:
+                return self._handout.take_batch(caller, most)
         if not await self._wait(caller, math.inf, most):
             raise StopAsyncIteration
         return self._handout.take_batch(caller, most)
