@@ -132,7 +132,9 @@ class RecordSender:
             self._outbox.linger(record.topic, partition)
         if on_failure is not None:
             self._callbacks.add(batch, indexes, on_failure)
-        if (indexes.start == 0 and self._outbox.has_due_batches) or wall_clock_ms() > self._turn_ends_ms:
+        if (
+            indexes.start == 0 and self._outbox.must_yield(record.topic, partition)
+        ) or wall_clock_ms() > self._turn_ends_ms:
             await asyncio.sleep(0)
             self._turn_ends_ms = wall_clock_ms() + _TURN_MS
 

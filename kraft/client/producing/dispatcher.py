@@ -1,7 +1,7 @@
 """Sends the batches of a producer's lanes. Timers, tasks and requests are shared, and a lane has none.
 
-One timer ends the linger of all lanes. In the loop's next pass, the batches that are due for one broker leave
-in one request. Lanes that lack a producer id, a leader or a connection, or that must pause after a failure,
+One timer ends the linger of all lanes. The batches that are due for one broker in a pass of the loop leave in
+one request. Lanes that lack a producer id, a leader or a connection, or that must pause after a failure,
 are *held* together by one task. When the task ends, its lanes are due again.
 """
 
@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 
 _PART_OVERHEAD: Final = 16
 """Upper bound of a partition's bytes in a request, besides its batch and its topic's name."""
+
+_TURN: Final = 0.004
+"""Seconds for which a sender that never awaits anything else may delay the linger timer."""
 
 Cause = ErrorCode | OSError
 """The reason for a retry."""
@@ -63,14 +66,9 @@ class Dispatcher:
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     @property
-    def has_due_lanes(self) -> bool:
-        """Whether batches leave in the loop's next pass."""
-        return bool(self._due)
-
-    @property
-    def is_linger_over(self) -> bool:
-        """Whether the linger timer only waits for a pass of the loop."""
-        return asyncio.get_running_loop().time() >= self._linger_ends
+    def is_linger_overdue(self) -> bool:
+        """Whether a sender has kept the event loop from the linger timer for a whole turn."""
+        return asyncio.get_running_loop().time() > self._linger_ends + _TURN
 
     def linger(self, lane: Lane) -> None:
         """Hurry a lane within the linger time."""
@@ -79,16 +77,14 @@ class Dispatcher:
             loop, linger = asyncio.get_running_loop(), self.context.options.linger
             self.loop, self._linger_ends = loop, loop.time() + linger
             self.linger_timer = (
-                loop.call_later(linger, self.end_linger) if linger else loop.call_soon(self.end_linger)
+                loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
             )
 
-    def end_linger(self) -> None:
-        """Hurry the lingering lanes."""
-        if self.linger_timer is not None:
-            self.linger_timer.cancel()
+    def _end_linger(self) -> None:
         lanes, self.lingering, self.linger_timer, self._linger_ends = self.lingering, {}, None, math.inf
         for lane in lanes:
             lane.hurry()
+        self._dispatch()
 
     def offer(self, lane: Lane) -> None:
         """Look at a lane in the loop's next pass."""
@@ -98,9 +94,9 @@ class Dispatcher:
 
     def reset(self) -> list[asyncio.Task[None]]:
         """Cancel all timers and tasks, after the lanes have stopped. Returns the tasks."""
-        self.end_linger()
-        if self._stall_timer is not None:
-            self._stall_timer.cancel()
+        for timer in filter(None, (self.linger_timer, self._stall_timer)):
+            timer.cancel()
+        self.linger_timer, self.lingering, self._linger_ends = None, {}, math.inf
         self._stall_timer, self._waits = None, {}
         for task in self._tasks:
             task.cancel()

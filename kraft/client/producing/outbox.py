@@ -92,10 +92,9 @@ class Outbox:
         """True while senders must wait for `room`."""
         return self._buffered > self._options.buffer_size
 
-    @property
-    def has_due_batches(self) -> bool:
-        """True if batches leave as soon as the caller yields to the event loop."""
-        return self._dispatcher.has_due_lanes or self._dispatcher.is_linger_over
+    def must_yield(self, topic: str, partition: int) -> bool:
+        """Whether a sender that has begun a batch should let the event loop send the earlier batches."""
+        return self._lane(topic, partition).batch_is_full or self._dispatcher.is_linger_overdue
 
     def _configure(self, **changes: object) -> None:
         self._dispatcher.context = replace(self._dispatcher.context, **changes)
@@ -150,8 +149,8 @@ class Outbox:
         self._buffered += size
         if delivery.begins_batch:
             self._refresh_if_old(topic)
-            if self.has_due_batches:
-                await asyncio.sleep(0)  # lets them be sent, even if the caller never yields
+            if self.must_yield(topic, partition):
+                await asyncio.sleep(0)
         return delivery
 
     async def room(self) -> None:

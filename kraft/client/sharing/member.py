@@ -239,6 +239,11 @@ class ShareMember:
 
     # -- SessionOwner -----------------------------------------------------------------------------
 
+    @property
+    def awaits_results(self) -> bool:
+        """Whether `fetched` must also hear of the partitions without records."""
+        return self._routes.has_failures or self._precedence.has_newcomers
+
     def wake(self, _: object = None) -> None:
         """Run a step in the event loop's next pass."""
         if self._soon is None and not self._is_closed:

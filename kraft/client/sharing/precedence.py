@@ -69,6 +69,11 @@ class Precedence:
                 self._newcomers[place] = _Newcomer(lane.rank, now + _PATIENCE + _LOADING)
         self._lanes = {place: lane for place, lane in self._lanes.items() if place in assigned} | lanes
 
+    @property
+    def has_newcomers(self) -> bool:
+        """Whether some partition is new to its session, and may still be loading."""
+        return bool(self._newcomers)
+
     def answered(self, place: PartitionId, now: float) -> None:
         """Note the response to a partition's fetch."""
         if (newcomer := self._newcomers.get(place)) is not None and not newcomer.is_answered:

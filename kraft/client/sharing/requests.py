@@ -57,7 +57,8 @@ class SessionRequests:
         topic, known = ShareFetchRequest.FetchTopic, self.partitions
         partition, batch = topic.FetchPartition, topic.FetchPartition.AcknowledgementBatch
         self.partitions = tuple(wanted)
-        added = {} if self.partitions == known else dict.fromkeys(sorted(wanted.keys() - set(known)))
+        is_same = self.partitions == known
+        added = {} if is_same else dict.fromkeys(sorted(wanted.keys() - set(known)))
         listed = [
             topic(
                 topic_id,
@@ -74,7 +75,9 @@ class SessionRequests:
         ]
         forgotten = [
             ShareFetchRequest.ForgottenTopic(topic_id, [each.partition for each in places])
-            for topic_id, places in _by_topic(each for each in known if each not in wanted)
+            for topic_id, places in _by_topic(
+                each for each in (() if is_same else known) if each not in wanted
+            )
         ]
         return ShareFetchRequest(
             group_id=self._group_id,

@@ -92,6 +92,11 @@ class Routes:
         name = self._names.get(place.topic_id)
         return None if name is None else self._cluster.known_leader(name, place.partition)
 
+    @property
+    def has_failures(self) -> bool:
+        """Whether the latest fetch of some partition has failed."""
+        return bool(self._failing)
+
     def fetched(self, place: PartitionId, code: ErrorCode, now: float) -> None:
         """Record the result of a partition's fetch; a permanent error raises KafkaError."""
         if code is ErrorCode.NONE:

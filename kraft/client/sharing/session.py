@@ -84,6 +84,8 @@ class SessionOwner(Protocol):
     options: ShareOptions
     member_id: str
 
+    @property
+    def awaits_results(self) -> bool: ...
     def wake(self, _: object = None, /) -> None: ...
     def delivered(self, session: ShareSession, deliveries: list[Delivery], /) -> None: ...
     def lost(self, deliveries: list[Delivery], reason: str, /) -> None: ...
@@ -371,8 +373,10 @@ class ShareSession:
     def _acquire(self, results: Mapping[PartitionId, _Fetched], sent: _Sent, now: float) -> int | None:
         """Hand out a fetch's records. Returns their number, or None if there were only other offsets."""
         deliveries, has_others = list[Delivery](), False
-        for place, name in self._names.items():
-            result = results.get(place)
+        # A partition that a response leaves out has succeeded without records, which is seldom news.
+        places = self._names if self._owner.awaits_results else filter(self._names.__contains__, results)
+        for place in places:
+            name, result = self._names[place], results.get(place)
             self._owner.fetched(place, code := ErrorCode.of(0 if result is None else result.error_code))
             if code in _NO_PARTITION:
                 self._doubt(place, code, now)

@@ -54,4 +54,4 @@ def test_a_call_keeps_its_budget(space: Namespace, monkeypatch: pytest.MonkeyPat
 
     assert median_low(map(own_calls, works)) <= MOST_CALLS
     assert min(work["selectors:select"] for work in works if work["selectors:select"]) <= MOST_POLLS
-    assert "kraft.client.producing.dispatcher:end_linger" not in called
+    assert "kraft.client.producing.dispatcher:_end_linger" not in called

@@ -8,7 +8,6 @@ from contextlib import suppress
 import pytest
 
 import kraft
-from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import ProducerOptions
 from kraft.client.transactions import TransactionalProducer
 from kraft.sdk.flows.transactions import MAX_OPEN
@@ -85,5 +84,5 @@ async def test_no_commit_follows_a_cancelled_abort(k, orders, name) -> None:
         await producer.send(name, b"dropped by the abort")
         async with running(producer.abort()):
             await asyncio.sleep(0)
-        with pytest.raises(AbortableTransactionError):
+        with pytest.raises(ValueError, match="no transaction is open"):  # only `init` may follow
             await producer.commit()

@@ -4,7 +4,11 @@ from aiokafka.partitioner import murmur2
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kafkawire.kernels import murmur
 from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
+from tests.kernel_builds import uncompiled
+
+UNCOMPILED = uncompiled("kafkawire.kernels.murmur")
 
 
 @given(st.lists(st.binary(max_size=13)), st.integers(1, 2**31))
@@ -13,3 +17,8 @@ def test_keys_are_hashed_as_by_aiokafka(keys: list[bytes], count: int) -> None:
     expected = {key: (murmur2(key) & 0x7FFFFFFF) % count for key in keys}
     assert {key: partition_for_key(key, count) for key in keys} == expected
     assert partitions_for_keys(keys, count) == expected
+    records = [(0, key) for key in (*keys, None)]
+    for kernel in (murmur, UNCOMPILED):
+        shares = kernel.divide_by_key(records, [*range(len(records))], count, 0)
+        assert {key: at for at, (share, _) in shares.items() for _, key in share} == expected | {None: 0}
+        assert all(share == [records[each] for each in sorted(sizes)] for share, sizes in shares.values())
