@@ -13,6 +13,7 @@ from interop import apache_kafka
 from interop.jvm import SHORT_LIVED
 from interop.stack.programs import connect_worker, counting_streams, flink_relay, mirror_maker
 from interop.targets import SETTINGS, Target
+from kraft.admin.operations.groups.listing import find_group
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.scan import TopicScan
@@ -20,7 +21,10 @@ from kraft.admin.operations.requests import repeat_until, retry_while_unavailabl
 from kraft.admin.operations.target import Target as Client
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import require_topic, wait_for_topic
+from kraft.launch.children import StartError
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.sdk.queues.task_topics import create_task_topic
+from metadata.configs.docs import mirror_maker_exclusions
 
 RECORDS = 6000
 _STEP = 100
@@ -28,6 +32,16 @@ _STEP_SECONDS = 0.1
 _PATIENCE = 120.0
 _TOPIC = "numbers"
 """The topic that each program writes."""
+_GROUP = "readers"
+_MIRRORING = {
+    # Connect turns idempotence off, so a retry after the kill could repeat records.
+    "new.producer.enable.idempotence": "true",
+    "offset.lag.max": "0",
+    "sync.group.offsets.enabled": "true",
+    "sync.group.offsets.interval.seconds": "1",
+    "emit.checkpoints.interval.seconds": "1",
+    "refresh.groups.interval.seconds": "1",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +63,8 @@ class _Pipe:
 
     feed: Callable[[range], Awaitable[None]]
     read: Callable[[], Awaitable[list[bytes]]]
+    check: Callable[[], Awaitable[None]] | None = None
+    """Runs after all numbers have arrived. Raises StartError."""
 
 
 async def _produce(client: Client, topic: str, numbers: range) -> None:
@@ -103,22 +119,56 @@ async def _between_topics(
 
 
 @contextlib.asynccontextmanager
-async def _mirror_maker(jars: Path, directory: Path, cluster: Target, client: Client) -> AsyncIterator[_Pipe]:
+async def _mirror_maker(
+    jars: Path, directory: Path, cluster: Target, client: Client, *, is_to_kafka: bool
+) -> AsyncIterator[_Pipe]:
     async with (
         apache_kafka.running(apache_kafka.CACHE, directory / "kafka", SHORT_LIVED) as kafka,
-        Client(kafka.bootstrap, timeout=_PATIENCE) as source,
+        Client(kafka.bootstrap, timeout=_PATIENCE) as of_kafka,
     ):
-        await create_topic(source, _TOPIC, partitions=3, replication_factor=1)
-        # Connect turns idempotence off, so a retry after the kill could repeat records.
-        async with mirror_maker(jars, directory, kafka, cluster, {"new.producer.enable.idempotence": "true"}):
-            await wait_for_topic(client, _TOPIC, bool)
-            yield _Pipe(partial(_produce, source, _TOPIC), partial(_committed, client))
+        clusters = (cluster, kafka) if is_to_kafka else (kafka, cluster)
+        source, copy = (client, of_kafka) if is_to_kafka else (of_kafka, client)
+        replicas, topics = clusters[0].replication_factor, [_TOPIC]
+        await create_topic(source, _TOPIC, partitions=3, replication_factor=replicas)
+        settings = dict(_MIRRORING)
+        if (
+            is_to_kafka
+        ):  # one topic with a setting that nobody has chosen, and one that needs the manual's line
+            await create_task_topic(source.client.runtime, "celery", partitions=3, replicas=replicas)
+            own = {"backup.enable": "false"}
+            await create_topic(source, "unsaved", partitions=3, replication_factor=replicas, configs=own)
+            settings["config.properties.exclude"] = mirror_maker_exclusions()
+            topics += "celery", "unsaved"
+        async with mirror_maker(jars, directory, *clusters, settings):
+            for topic in topics:
+                await wait_for_topic(copy, topic, bool)
+                if len((await require_topic(copy, topic)).partitions) != 3:
+                    raise StartError(f"MirrorMaker could not create {topic}")
+            yield _Pipe(
+                partial(_produce, source, _TOPIC),
+                partial(_committed, copy),
+                partial(_move_group, source, copy),
+            )
+
+
+async def _move_group(source: Client, copy: Client) -> None:
+    """Let a group read the source to its end, and wait until its offsets have arrived. Raises StartError."""
+
+    async def copied() -> int:
+        group = await find_group(copy, _GROUP)
+        return 0 if group is None else sum(each.committed or 0 for each in group.offsets)
+
+    async for _ in source.client.topic(_TOPIC).read(group=_GROUP, until_end=True):
+        pass
+    if (passed := await repeat_until(copied, lambda count: count == RECORDS, _PATIENCE)) != RECORDS:
+        raise StartError(f"the copy of the group has passed {passed:,} of {RECORDS:,} records")
 
 
 PROGRAMS: dict[str, Callable[[Path, Path, Target, Client], contextlib.AbstractAsyncContextManager[_Pipe]]] = {
     "connect": _connect,
     "streams": partial(_between_topics, counting_streams),
-    "mirror_maker": _mirror_maker,
+    "mirror_maker": partial(_mirror_maker, is_to_kafka=False),
+    "mirror_maker_back": partial(_mirror_maker, is_to_kafka=True),
     "flink": partial(_between_topics, flink_relay),
 }
 
@@ -140,7 +190,10 @@ async def run_trial(name: str, jars: Path, directory: Path) -> Tally:
                 if start == RECORDS // 2:
                     await nodes.processes[(await require_topic(client, _TOPIC)).partitions[0].leader].kill()
                 await asyncio.sleep(_STEP_SECONDS)
-            return await _tally(pipe, RECORDS)
+            tally = await _tally(pipe, RECORDS)
+            if tally.is_exact and pipe.check is not None:
+                await pipe.check()
+            return tally
 
 
 async def _tally(pipe: _Pipe, count: int) -> Tally:

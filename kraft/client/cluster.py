@@ -44,7 +44,7 @@ from kraft.client.connections import (
     open_connection,
     silence,
 )
-from kraft.client.errors import REPLACED, LoginRateError
+from kraft.client.errors import REPLACED, LoginDelayError
 from kraft.client.events import BROKERS, ClientEvents
 from kraft.client.reachability import Address, Reachability
 from kraft.client.retries import FIRST_BACKOFF as FIRST_BACKOFF  # noqa: PLC0414
@@ -372,7 +372,7 @@ class ClusterClient:
         return connection
 
     async def _log_in(self, address: Address) -> Connection:
-        """Open a connection. A broker that limits the rate of logins gets `request_timeout` to admit it."""
+        """Open a connection. A broker that puts off the login gets `request_timeout` to admit it."""
         now, options = asyncio.get_running_loop().time, self.options
         timeout, deadline = options.connect_timeout, now() + options.request_timeout
         connect = partial(open_connection, self._dial, *address, options.client_id, timeout, options.security)
@@ -380,7 +380,7 @@ class ClusterClient:
         while True:
             try:
                 return await self._pool.open(address, timeout, connect)
-            except LoginRateError as refusal:
+            except LoginDelayError as refusal:
                 if now() >= deadline:
                     raise
                 self.events.retry(ApiKey.SASL_AUTHENTICATE, f"{address[0]}:{address[1]}", refusal, backoff)

@@ -51,7 +51,11 @@ class SecurityError(KafkaError):
         return self.message
 
 
-class LoginRateError(ConnectionError):
+class LoginDelayError(ConnectionError):
+    """A broker has refused a login for a reason that passes within seconds."""
+
+
+class LoginRateError(LoginDelayError):
     """A broker has refused a login without judging it, because too many clients connect at once."""
 
 

@@ -102,6 +102,8 @@ class GroupConsumer:
         self._assignment: Partitions = ()
         self._revoking: Partitions = ()
         self._revocations = 0
+        self._first_counts: dict[str, int] = {}
+        """The number of each topic's partitions at its first join."""
         self.has_joined = False
         """Whether the first assignment has arrived, which may be empty."""
         self._joining: asyncio.Task[_Joined] | None = None
@@ -311,7 +313,11 @@ class GroupConsumer:
                     raise
             else:
                 break
-        positions = {each: Found(0) for each in added if each.topic in self.topics.late} | positions
+        positions = {each: Found(0) for each in added if self._is_late(each)} | positions
+        for name in self.cluster.topics.keys() & self.topics.names - self._first_counts.keys():
+            listed_count = len(self.cluster.topics[name].partitions)  # the coordinator may know more
+            counts = (each.partition + 1 for each in assigned if each.topic == name)
+            self._first_counts[name] = max(listed_count, *counts, 0)
         missing = [partition for partition in added if partition not in positions]
         starts = await self._lookup.starts(missing, self.options.reset)
         for partition, start in starts.items():
@@ -323,6 +329,11 @@ class GroupConsumer:
                     start.offset,
                 )
         return assigned, positions | starts, topic_ids
+
+    def _is_late(self, partition: TopicPartition) -> bool:
+        """Whether a partition is younger than the subscription, so that all its records are new."""
+        is_added = partition.partition >= self._first_counts.get(partition.topic, math.inf)
+        return is_added or partition.topic in self.topics.late
 
     # -- offsets ----------------------------------------------------------------------------------
 

@@ -56,7 +56,7 @@ HTTP_RETRIES: Final = RetryPolicy(first=0.1, brief=0.1, longest=10.0, share=1.0)
 RESTARTS: Final = RetryPolicy(first=1.0, brief=1.0, longest=5.0, share=0.25)
 """The policy for background work that starts over after the retries of its requests have failed."""
 RATE_LIMITED_LOGINS: Final = RetryPolicy(first=1.0, brief=1.0, longest=5.0, share=0.75)
-"""The policy after a LoginRateError. AWS asks for pauses of at least a second."""
+"""The policy after a LoginDelayError. AWS asks for pauses of at least a second."""
 HTTP_ATTEMPTS: Final = 5
 
 

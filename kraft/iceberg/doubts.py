@@ -21,6 +21,22 @@ _SURVEY: Final = f"""
     FROM (SELECT cell, regexp_full_match(cell, '{_NUMBER}') AS is_number FROM cells WHERE cell IS NOT NULL)
 """
 
+_DATE: Final = r"^(\d+[-/. ]\d+[-/. ]\d+)([ T]|$)"
+_DATE_FORMATS: Final = ["%Y-%m-%d", "%y-%m-%d", "%d-%m-%Y", "%d-%m-%y", "%m-%d-%Y", "%m-%d-%y"]
+_SORTABLE_TIME: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d.*)?|\d\d(:\d\d){1,2}(\.\d+)?"
+_TIMES: Final = f"""
+    SELECT min(cell) FILTER (NOT regexp_full_match(cell, '{_SORTABLE_TIME}'))
+    FROM cells WHERE trim(cell) <> ''
+    HAVING bool_and(
+        regexp_full_match(trim(cell), '\\d\\d?(:\\d\\d?){{1,2}}([^:].*)?')
+        OR try_cast(cell AS timestamp) IS NOT NULL
+        OR try_strptime(
+            regexp_replace(regexp_extract(trim(cell), '{_DATE}', 1), '[/. ]', '-', 'g'), {_DATE_FORMATS}
+        ) IS NOT NULL
+    )
+"""
+"""If all values are dates or times that DuckDB's `read_csv` would type: one that is not in ISO 8601."""
+
 FirstRow = Callable[[str], tuple[Any, ...] | None]
 """Runs a query over the relation `stored`."""
 
@@ -29,7 +45,7 @@ class _Survey(NamedTuple):
     """The distinct values of a text field. `marker` is a value that is no number.
 
     Codes, such as 01067 and 10115, have leading zeros and one length. Durations sort rightly as text, unless
-    one is negative or has 100 hours or more.
+    one is negative or has 100 hours or more. `odd_time` is set if the values are dates or times that do not.
     """
 
     numbers: int
@@ -37,6 +53,7 @@ class _Survey(NamedTuple):
     marker: str | None
     are_codes: bool
     are_long_durations: bool
+    odd_time: str | None
 
 
 class FieldDoubts:
@@ -83,6 +100,11 @@ class FieldDoubts:
             elif survey.are_long_durations and is_ordered:
                 cast = _cast(field, "interval")
                 yield f"{field} holds durations as text, so it is sorted as text. Cast it, as in {cast}"
+            elif survey.odd_time is not None and is_ordered:
+                yield (
+                    f"{field} holds dates or times as text, such as {survey.odd_time[:30]!r}, so it is "
+                    "sorted as text. Convert it with strptime"
+                )
 
 
 def _survey(cells: str, first_row: FirstRow) -> _Survey | None:
@@ -90,7 +112,7 @@ def _survey(cells: str, first_row: FirstRow) -> _Survey | None:
     texts = f"SELECT unnest({cells}) AS cell FROM stored"
     if not first_row(rf"SELECT 1 FROM ({texts}) WHERE regexp_matches(cell, '^\s*[-+.]*\d') LIMIT 1"):
         return None
-    row = first_row(f", cells AS (SELECT DISTINCT cell FROM ({texts})) {_SURVEY}")
+    row = first_row(f", cells AS (SELECT DISTINCT cell FROM ({texts})) SELECT *, ({_TIMES}) FROM ({_SURVEY})")
     return None if row is None else _Survey(*row)
 
 

@@ -1,16 +1,26 @@
-"""Stores each field of a pydantic model under a key that the model reads.
+"""Chooses the keys under which the fields of pydantic models are stored, and translates them back.
 
 pydantic writes a field under its serialization alias or its name, and reads the field under its validation
-alias. Where the two differ, a model could not read its own records.
+alias. Where the two differ, a model could not read its own records. A model with the setting
+`serialize_by_alias` is stored as `model_dump_json` writes it, and its keys are translated when it is read.
+Any other model is stored under keys that it reads.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Mapping
-from typing import Any
+from contextlib import suppress
+from typing import Any, Literal, get_args, get_origin, get_type_hints, is_typeddict
 
-from kraft.sdk.record_types import stored_name
+from kraft.sdk.record_types import (
+    asked_name,
+    has_fields,
+    read_names,
+    stored_name,
+    union_members,
+    unreadable_names,
+)
 
 
 class StoredNames:
@@ -23,7 +33,10 @@ class StoredNames:
             self._fields[model] = fields = {}
             for name, field in model.model_fields.items():
                 written = (by_alias and field.serialization_alias) or name
-                fields[written] = name, stored_name(model, name, written)
+                fields[written] = name, asked_name(model, name) or stored_name(model, name, written)
+            for name, field in model.model_computed_fields.items():
+                written = (by_alias and field.alias) or name
+                fields[written] = name, asked_name(model, name) or written
 
     def __bool__(self) -> bool:
         return any(key != stored for each in self._fields.values() for key, (_, stored) in each.items())
@@ -45,6 +58,71 @@ class StoredNames:
             name, stored = fields.get(key, (key, key))
             result[stored] = self.renamed(getattr(value, name, None), part)
         return result
+
+
+class ReadableNames:
+    """Translates stored keys for the models of a core `schema`. False if each model reads its stored keys."""
+
+    def __init__(self, schema: object) -> None:
+        self._names = {model: unreadable_names(model) for model in models_in(schema)}
+        self._types: dict[Any, dict[str, Any]] = {}
+
+    def __bool__(self) -> bool:
+        return any(self._names.values())
+
+    def translated(self, kind: Any, plain: Any) -> Any:
+        """Copy `plain`, which is a stored value of the type `kind`, with the keys that its models read."""
+        if not isinstance(plain, dict | list):
+            return plain
+        member = max(union_members(kind), key=lambda each: self._fit(each, plain))
+        if getattr(member, "__pydantic_root_model__", False):
+            return self.translated(member.model_fields["root"].annotation, plain)
+        arguments = [each for each in get_args(member) if each is not Ellipsis]
+        if isinstance(plain, list):
+            kinds = arguments if len(arguments) == len(plain) else (arguments or [Any])[:1] * len(plain)
+            return list(map(self.translated, kinds, plain))
+        types, of_values = self._field_types(member), arguments[-1] if arguments else Any
+        pairs = self._with_readable_keys(member, plain).items()
+        return {key: self.translated(types.get(key, of_values), part) for key, part in pairs}
+
+    def _with_readable_keys(self, member: Any, plain: dict[str, Any]) -> dict[str, Any]:
+        """A record of 0.20.0 has readable keys already, and one of them may be another field's stored key."""
+        names = self._names.get(member, {}) if isinstance(member, type) else {}
+        has_new_keys = not plain.keys().isdisjoint(names.keys() - names.values())
+        has_old_keys = not plain.keys().isdisjoint(set(names.values()) - names.keys())
+        if has_old_keys and not has_new_keys:
+            return plain
+        return {names.get(key, key): part for key, part in plain.items()}
+
+    def _fit(self, member: Any, plain: dict[str, Any] | list[Any]) -> tuple[bool, bool, int]:
+        """Ranks the members of a union: by their shape, their literal fields, and their known keys."""
+        if getattr(member, "__pydantic_root_model__", False):
+            return max(
+                self._fit(each, plain) for each in union_members(member.model_fields["root"].annotation)
+            )
+        origin, types = get_origin(member), self._field_types(member)
+        is_object = bool(types) or (isinstance(origin, type) and issubclass(origin, Mapping))
+        if isinstance(plain, list):
+            return isinstance(origin, type) and not is_object, True, 0
+        known = {key: part for key, part in self._with_readable_keys(member, plain).items() if key in types}
+        tags = (
+            part in get_args(types[key]) for key, part in known.items() if get_origin(types[key]) is Literal
+        )
+        return is_object, all(tags), len(known)
+
+    def _field_types(self, member: Any) -> dict[str, Any]:
+        """The type for each key that a class with fields reads; empty for any other type."""
+        if not has_fields(member) and not is_typeddict(member):
+            return {}
+        if member not in self._types:
+            self._types[member] = types = {}
+            if member in self._names:
+                for name, field in member.model_fields.items():
+                    types |= dict.fromkeys(read_names(member, name), field.annotation)
+            else:
+                with suppress(NameError):  # a local name; the check of each sent value shows a miss
+                    types |= get_type_hints(member)
+        return self._types[member]
 
 
 def models_in(schema: object) -> Iterator[Any]:

@@ -13,7 +13,7 @@ from uuid import UUID
 
 import msgspec
 
-from kraft.sdk.aliases import StoredNames
+from kraft.sdk.aliases import ReadableNames, StoredNames
 from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.record_types import event_classes
@@ -112,10 +112,13 @@ def _pydantic_functions(kind: Any, *, stores_computed: bool) -> JsonFunctions:
     fields = getattr(kind, "model_fields", {}).values()
     by_alias = not any(each.serialization_alias and not each.validation_alias for each in fields)
     names = StoredNames(adapter.core_schema, by_alias=by_alias) or None
+    readable = ReadableNames(adapter.core_schema) or None
     tables = TableModels(adapter.core_schema)
     computed = ComputedFields(adapter.core_schema) or None
 
     def decode(data: bytes) -> Any:
+        if readable is not None:
+            data = to_json(readable.translated(kind, from_json(data)))
         try:
             if computed is None:
                 return tables.validated(adapter.validate_json(data))

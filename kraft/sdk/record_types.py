@@ -64,7 +64,7 @@ def model_fields(model: Any) -> list[inspect.Field]:
     return [
         inspect.Field(
             name,
-            stored_name(model, name, field.serialization_alias or name),
+            asked_name(model, name) or stored_name(model, name, field.serialization_alias or name),
             _described(field.annotation),
             required=field.is_required(),
             default=NODEFAULT if field.is_required() or field.default_factory else field.default,
@@ -82,7 +82,11 @@ def computed_fields(model: Any) -> list[inspect.Field]:
         if type(kind).__name__ == "PydanticUndefinedType":  # the function's annotation has the type
             kind = get_type_hints(wrapped.fget if isinstance(wrapped, property) else wrapped.func)["return"]
         optional = inspect.UnionType((inspect.NoneType(), _described(kind)))
-        fields.append(inspect.Field(name, field.alias or name, optional, required=False, default=None))
+        fields.append(
+            inspect.Field(
+                name, asked_name(model, name) or field.alias or name, optional, required=False, default=None
+            )
+        )
     return fields
 
 
@@ -102,7 +106,26 @@ def read_names(model: Any, name: str) -> list[str]:
     return [*aliases, name] if config.get("populate_by_name") or config.get("validate_by_name") else aliases
 
 
+def asked_name(model: Any, name: str) -> str | None:
+    """The key that `serialize_by_alias` gives a field or a computed field. None without that setting."""
+    if (by_alias := model.model_config.get("serialize_by_alias")) is None:
+        return None
+    field = model.model_fields.get(name)
+    alias = model.model_computed_fields[name].alias if field is None else field.serialization_alias
+    return str((by_alias and alias) or name)
+
+
+def unreadable_names(model: Any) -> dict[str, str]:
+    """For each `asked_name` that the model cannot read, the key that it reads. 0.20.0 stored that key."""
+    names = {}
+    for name in model.model_fields:
+        asked, readable = asked_name(model, name), read_names(model, name)
+        if asked is not None and readable and asked not in readable:
+            names[asked] = readable[0]
+    return names
+
+
 def stored_name(model: Any, name: str, written: str) -> str:
-    """The key of a field in a record: the key that pydantic has `written`, if the model can read that key."""
+    """A key under which the model reads a field: if possible, the key that pydantic has `written`."""
     readable = read_names(model, name)
     return written if written in readable or not readable else readable[0]

@@ -150,6 +150,41 @@ _UPDATES: Final = {
 }
 
 
+_MIRROR_MAKER: Final = """
+### MirrorMaker 2 towards Apache Kafka
+
+Kafka refuses a topic with a setting that only kraft-node has, and MirrorMaker may then stop for all topics.
+If you use such settings, add this line to MirrorMaker's properties. It includes MirrorMaker's default.
+
+```properties
+config.properties.exclude={}
+```
+
+Celery and Django set `retention.keep.unfinished.tasks` by themselves. Brokers describe that setting as
+read-only, so MirrorMaker never copies it. You can still change it."""
+
+_EXCLUDED_BY_DEFAULT: Final = (
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "message.timestamp.difference.max.ms",
+    "message.timestamp.type",
+    "unclean.leader.election.enable",
+    "min.insync.replicas",
+)
+_OWN_HEADS: Final = ("confluent.", "iceberg.")
+
+
+def mirror_maker_exclusions() -> str:
+    """The value of `config.properties.exclude` that keeps the topic keys which Kafka lacks out of copies."""
+    own = (
+        key.name
+        for _, keys in TOPIC_KEY_GROUPS
+        for key in keys
+        if (key.name.startswith(_OWN_HEADS) or key.doc.endswith("Not in Kafka.")) and not key.is_implicit
+    )
+    return ",".join((*_EXCLUDED_BY_DEFAULT, *own))
+
+
 def render() -> str:
     """The whole page as Markdown."""
     return "\n".join(_page()) + "\n"
@@ -161,6 +196,7 @@ def _page() -> Iterator[str]:
     for heading, keys in TOPIC_KEY_GROUPS:
         yield from ("", f"### {heading}", "")
         yield from _table(_COLUMNS, map(_topic_row, keys))
+    yield _MIRROR_MAKER.format(mirror_maker_exclusions())
     yield from ("", "## Groups", "")
     yield from _table(_COLUMNS, map(_topic_row, GROUP_KEYS.values()))
     yield from ("", "## Nodes")

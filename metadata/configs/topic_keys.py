@@ -70,6 +70,7 @@ RETENTION: Final = (
         "Keeps records beyond `retention.ms` until each share group of the topic has finished them. A topic "
         "without a share group keeps all records. `retention.bytes` still applies. Not in Kafka.",
         since=Level.KEPT_TASKS,
+        is_implicit=True,
     ),
     ConfigKey(
         BACKUP_ENABLE,

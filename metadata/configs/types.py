@@ -274,6 +274,12 @@ class ConfigKey(msgspec.Struct, frozen=True):
     """
     default_needs_level: bool = True
     """False for a key of Kafka that releases before `since` accepted, as long as it had its default."""
+    is_implicit: bool = False
+    """True for a topic key that Kafka lacks, and that this project sets without the user's choice.
+
+    Clients see such a key as read-only, although they can change it. MirrorMaker copies every other key that
+    a topic sets, and stops for all topics if Kafka refuses a copy.
+    """
 
     @property
     def sensitive(self) -> bool:

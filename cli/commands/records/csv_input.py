@@ -21,6 +21,8 @@ from kraft.client.producing.outbox import ignore
 CSV_SUFFIXES: Final = (".csv", ".tsv")
 _AS_LINES: Final = "or pass --input lines to store each line as it is."
 _QUOTED: Final = re.compile(r'"[^"]*"?')
+_ROW_NAMES: Final = "column0"
+"""DuckDB's name for such a column."""
 _EXCEL_DELIMITER: Final = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
 _NUMBER_OR_DATE: Final = re.compile(r"[-+]?[0-9][0-9.,:/ TZ+-]*")
 _THOUSANDS_OR_FRACTION: Final = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
@@ -54,7 +56,7 @@ class CsvDrafts:
         self._delimiter = options.delimiter
         self._splitter: CellSplitter | None = None
         self._names: list[str] = []
-        """The header. A column without a name must stay empty."""
+        """The header. A column without a name must stay empty, unless it is the first."""
 
     def of_line(self, data: bytes) -> RecordDraft | None:
         """The record of the row that this line completes. The header and empty rows give none."""
@@ -119,6 +121,8 @@ class CsvDrafts:
         self._check_shape(row)
         options = self._options
         cells = {name: cell for name, cell in zip(self._names, row, strict=False) if name}
+        if self._has_row_names and not _is_blank(row[0]):
+            cells = {_ROW_NAMES: row[0]} | cells
         key = options.flags.key
         if options.key_column is not None:
             key = self._key(options.key_column, cells[options.key_column])
@@ -128,13 +132,19 @@ class CsvDrafts:
         document = {name: value for name, value in values if value is not ABSENT}
         return msgspec.structs.replace(options.flags, key=key, value=msgspec.json.encode(document))
 
+    @property
+    def _has_row_names(self) -> bool:
+        """Whether the first column has no name, as pandas and R write it."""
+        return not self._names[0] and _ROW_NAMES not in self._names
+
     def _check_shape(self, row: list[Cell]) -> None:
         names = self._names
         if any(names[len(row) :]):
             reason = f"the row has {counted(len(row), 'cell')}, and the header has {len(names)}"
             raise invalid(reason, f"Correct or delete the row, {_AS_LINES}")
         for index, cell in enumerate(row):
-            if not _is_blank(cell) and not (index < len(names) and names[index]):
+            has_name = (index < len(names) and names[index]) or (index == 0 and self._has_row_names)
+            if not _is_blank(cell) and not has_name:
                 reason = f"cell {index + 1}, {_quoted(cell or '')}, has no name in the header"
                 advice = (
                     "Name the column, quote a cell that has the delimiter, or delete lines above the header."

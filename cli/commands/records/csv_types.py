@@ -41,11 +41,19 @@ _NUMBER: Final = _Type(
 _BOOLEAN: Final = _Type(
     re.compile("true|false|t|f|yes|no", re.IGNORECASE | re.ASCII).fullmatch, lambda cell: cell[0] in "tTyY"
 )
-_DATE_WITH_SLASHES: Final = _Type(
-    re.compile(r"[0-9]{4}/(0[1-9]|1[0-2])/(0[1-9]|[12][0-9]|3[01])( [0-9]{2}(:[0-9]{2}){1,2})?").fullmatch,
-    lambda cell: cell.replace("/", "-"),
+_CLOCK: Final = r"([01]?[0-9]|2[0-3])(:[0-5][0-9]){1,2}(\.[0-9]+)?"
+
+
+def _padded(cell: str) -> str:
+    """ISO 8601, which SQL reads as a date, and which sorts in the order of time."""
+    return re.sub(r"(?<![0-9.])([0-9])(?![0-9])", r"0\1", cell.replace("/", "-"))
+
+
+_YEAR_FIRST: Final = _Type(
+    re.compile(rf"[0-9]{{4}}[-/](0?[1-9]|1[0-2])[-/](0?[1-9]|[12][0-9]|3[01])([ T]{_CLOCK})?").fullmatch,
+    _padded,
 )
-"""Such a date becomes ISO 8601, which SQL reads as a date."""
+_TIME: Final = _Type(re.compile(_CLOCK).fullmatch, _padded)
 
 
 def _date_with_year_last(*formats: str) -> _Type:
@@ -72,7 +80,7 @@ _FORMATTED_NUMBER: Final = _Type(
     str,
 )
 """Such a cell stays text: the value of 1,234 would be a guess, and a number has no unit."""
-_TYPES: Final = (_NUMBER, _BOOLEAN, _DATE_WITH_SLASHES, _DAY_FIRST, _MONTH_FIRST, _FORMATTED_NUMBER)
+_TYPES: Final = (_NUMBER, _BOOLEAN, _YEAR_FIRST, _TIME, _DAY_FIRST, _MONTH_FIRST, _FORMATTED_NUMBER)
 """If several types fit a column, the first one is chosen."""
 _EITHER_ORDER: Final = [_DAY_FIRST, _MONTH_FIRST]
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from kraft.client.errors import SecurityError
+from kraft.client.errors import LoginDelayError, SecurityError
 from kraft.client.events import RETRIES
 from kraft.client.retries import HTTP_ATTEMPTS, HTTP_RETRIES, Backoff, is_passing_status, retry_after
 from kraft.client.security.options import SaslExchange, TokenFunction
@@ -23,6 +23,7 @@ REFRESH_AFTER = 0.8
 REFUSAL_GRACE = 15.0
 """Seconds for which a client that has logged in before answers refusals with new tokens."""
 
+_EXPIRING_CREDENTIALS = "Session too short"
 _LATEST_EXPIRY = 1e11
 """Seconds since the epoch in the year 5138. A larger expiry is in milliseconds, or in a smaller unit."""
 
@@ -140,20 +141,24 @@ class TokenLogin:
         except SecurityError as refusal:
             self._refresh_at = -math.inf
             self._refused_since = min(self._refused_since, self._clock())
-            if self._may_pass(token):
-                raise ConnectionError(refusal.message) from refusal
+            if self._may_pass(token, refusal.message):
+                # A client that has never logged in would take a ConnectionError for a wrong address.
+                passing = ConnectionError if self._was_accepted else LoginDelayError
+                raise passing(refusal.message) from refusal
             raise
         self._was_accepted, self._refused_since = True, math.inf
 
-    def _may_pass(self, refused: _Token) -> bool:
+    def _may_pass(self, refused: _Token, reason: str) -> bool:
         """Whether a new token may succeed.
 
         Amazon MSK refuses a valid token while the credentials that signed it are about to be replaced. Wrong
-        settings fail at the first login, and a function that returns expired tokens will not do better.
+        settings fail at the first login, unless MSK names that reason. A function that returns expired tokens
+        will not do better.
         """
         now = self._clock()
         has_expired = -math.inf < refused.expires_at <= now
-        return self._was_accepted and not has_expired and now < self._refused_since + REFUSAL_GRACE
+        are_settings_right = self._was_accepted or _EXPIRING_CREDENTIALS in reason
+        return are_settings_right and not has_expired and now < self._refused_since + REFUSAL_GRACE
 
 
 def _failure_of(error: Exception, message: str) -> SecurityError:

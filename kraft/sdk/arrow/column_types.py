@@ -18,7 +18,14 @@ import pyarrow.compute as pc
 from msgspec import inspect
 
 from kraft.sdk.arrow.untyped import as_text
-from kraft.sdk.record_types import event_class_of, event_classes, model_fields, read_names, resolved
+from kraft.sdk.record_types import (
+    asked_name,
+    event_class_of,
+    event_classes,
+    model_fields,
+    read_names,
+    resolved,
+)
 
 
 class NeedsDecodingError(Exception):
@@ -238,7 +245,10 @@ def _is_plain_model(model: Any) -> bool:
             field.metadata
             or _is_annotated(field.annotation)
             or not isinstance(field.validation_alias, str | None)
-            or (len(set(read_names(model, name))) > 1 and not _is_never_null(field))
+            or (
+                len({*read_names(model, name), asked_name(model, name)} - {None}) > 1
+                and not _is_never_null(field)
+            )
             for name, field in model.model_fields.items()
         )
     )

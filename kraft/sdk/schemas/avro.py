@@ -20,7 +20,7 @@ from kafkawire.codec.varints import zigzag
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import AvroTypes, branch_name, short_name
 from kraft.schemas.prefix import SchemaKey, schema_key_of
-from kraft.sdk.aliases import StoredNames
+from kraft.sdk.aliases import ReadableNames, StoredNames
 from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.frame_values import native_value
 from kraft.sdk.json_types import pydantic_mistake, uses_pydantic
@@ -252,11 +252,14 @@ def _pydantic_conversions(kind: Any, native: tuple[type, ...], *, stores_compute
 
     adapter = pydantic.TypeAdapter(kind)
     names = StoredNames(adapter.core_schema, by_alias=True) or None
+    readable = ReadableNames(adapter.core_schema) or None
     tables = TableModels(adapter.core_schema)
     computed = ComputedFields(adapter.core_schema) or None
     validate = partial(adapter.validate_python, strict=False)
 
     def load(plain: object) -> object:
+        if readable is not None:
+            plain = readable.translated(kind, plain)
         try:
             return tables.validated(
                 validate(plain) if computed is None else computed.validated(validate, plain)

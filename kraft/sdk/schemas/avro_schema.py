@@ -9,7 +9,7 @@ import msgspec
 from msgspec import inspect
 
 from kraft.schemas.avro.types import branch_name, is_portable_name
-from kraft.sdk.record_types import computed_fields, event_classes, model_fields
+from kraft.sdk.record_types import computed_fields, event_classes, model_fields, unreadable_names
 from kraft.sdk.schemas.defaults import is_json
 
 _SIMPLE: dict[type, Any] = {
@@ -105,11 +105,12 @@ class _Derivation:
     def _record(self, cls: type, fields: Sequence[inspect.Field], path: str) -> Any:
         if not self._define(cls, "record"):
             return cls.__name__
-        return {
-            "type": "record",
-            "name": cls.__name__,
-            "fields": [self._field(each, path) for each in fields],
-        }
+        described = [self._field(each, path) for each in fields]
+        former = unreadable_names(cls) if hasattr(cls, "model_fields") else {}
+        for field in described:
+            if field["name"] in former:
+                field["aliases"] = [former[field["name"]]]
+        return {"type": "record", "name": cls.__name__, "fields": described}
 
     def _field(self, field: inspect.Field, path: str) -> dict[str, Any]:
         schema = self.schema(field.type, f"{path}.{field.name}")

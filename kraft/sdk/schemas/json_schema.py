@@ -11,6 +11,7 @@ import msgspec
 from kraft.schemas.prefix import SchemaKey, schema_key_of
 from kraft.sdk.computed_fields import ComputedFields
 from kraft.sdk.json_types import json_functions, tagged_classes, uses_pydantic
+from kraft.sdk.record_types import asked_name, read_names
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.defaults import is_json
 from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, WriterCache
@@ -77,7 +78,7 @@ def derived_schema(kind: Any) -> dict[str, Any]:
         from pydantic import TypeAdapter
 
         adapter, template = TypeAdapter(kind), _DEFINITIONS + "{model}"
-        root = adapter.json_schema(ref_template=template)
+        root = adapter.json_schema(ref_template=template, schema_generator=_with_stored_names())
         if ComputedFields(adapter.core_schema):
             _add_computed(root, adapter.json_schema(ref_template=template, mode="serialization"))
         definitions = root.pop("$defs", {})
@@ -92,6 +93,30 @@ def derived_schema(kind: Any) -> dict[str, Any]:
     schema = {"$schema": _DRAFT_7, **root, **({"definitions": definitions} if definitions else {})}
     _adapt(schema)
     return schema
+
+
+def _with_stored_names() -> Any:
+    """pydantic's generator of schemas, with the keys that a model's configuration asks for."""
+    from pydantic.json_schema import GenerateJsonSchema
+
+    class Generator(GenerateJsonSchema):
+        def model_schema(self, schema: Any) -> dict[str, Any]:
+            described, model = super().model_schema(schema), schema["cls"]
+            names = {
+                key: asked
+                for name in model.model_fields
+                for key in read_names(model, name)
+                if (asked := asked_name(model, name))
+            }
+            if "properties" in described:
+                described["properties"] = {
+                    names.get(k, k): part for k, part in described["properties"].items()
+                }
+            if "required" in described:
+                described["required"] = [names.get(key, key) for key in described["required"]]
+            return described
+
+    return Generator
 
 
 def _add_computed(read: dict[str, Any], written: dict[str, Any]) -> None:

@@ -135,6 +135,19 @@ async def test_a_broker_signs_no_token_for_an_address_that_is_not_listed(setting
 
 
 @ON_MSK
+async def test_a_first_login_outlasts_credentials_that_are_about_to_expire(
+    service, settings, aws_credentials
+):
+    def log_in(message, earlier):
+        write_key(aws_credentials, "NEXT")
+        return MskServerless.log_in(service, message, earlier)
+
+    service.access_key, service.log_in = "NEXT", log_in
+    async with kraft.connect(settings):
+        assert service.accepted_keys == {"NEXT"}
+
+
+@ON_MSK
 async def test_a_reader_outlasts_a_change_of_aws_credentials(service, topic, aws_credentials):
     async with topic.read(group=topic.name) as records:
         await anext(records)

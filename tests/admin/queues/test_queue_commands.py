@@ -14,8 +14,7 @@ from kafkawire.apis import ApiKey
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.configs.changes import alter_configs
-from kraft.admin.operations.configs.reading import ConfigScope
-from kraft.admin.operations.configs.retention import KEEPS_TASKS
+from kraft.admin.operations.configs.reading import KEEPS_TASKS, ConfigScope
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets, fetch_offsets

@@ -319,3 +319,7 @@ def test_any_space_can_separate_thousands(space: str) -> None:
     survey = ColumnSurvey()
     survey.see("price", f"1{space}234,5")
     assert survey.formatted_columns == ["price"]
+
+
+def test_an_unnamed_first_column_has_duckdbs_name() -> None:
+    assert rows_of('"",item\n0,tea\n,milk\n') == [{"column0": "0", "item": "tea"}, {"item": "milk"}]

@@ -14,6 +14,8 @@ from interop import apache_kafka
 from interop.jvm import SHORT_LIVED, java, serving
 from kafkawire import messages
 from kafkawire.apis import ApiKey
+from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.changes import _add_partitions
 from kraft.client.consuming.membership import Joining, Member
 from tests.sdk.reading.steps import Numbers, serve, share, take
 from tests.sdk.servers.apache import CACHE
@@ -152,3 +154,15 @@ async def test_cooperative_group_with_java(apache_bootstrap: str, name: str, tmp
                 await leader.close()
                 async with topic.read(group=name) as follower:
                     await share(follower)
+
+
+async def test_a_partition_that_is_added_later_is_read_from_its_start(bootstrap, numbers, member) -> None:
+    async with (
+        kraft.connect(bootstrap, metadata_max_age_ms=50, heartbeat_interval_ms=50) as k,
+        k.topic(numbers.name, value=int).read(auto_offset_reset="latest", **member) as records,
+        Target(bootstrap) as target,
+    ):
+        await records.assigned()
+        await _add_partitions(target, numbers.name, 3, validate_only=False)
+        await numbers.send(77, partition=2)
+        assert await take(records, 1) == [77]

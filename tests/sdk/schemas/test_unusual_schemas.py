@@ -102,3 +102,19 @@ async def test_a_reference_to_a_deleted_version(deletion: str) -> None:
         else:
             with pytest.raises(ValueError, match="lacks version 3 of subject 'order'"):
                 await reading
+
+
+@pytest.mark.skipif(
+    "serialize_by_alias" not in pydantic.ConfigDict.__annotations__, reason="needs pydantic 2.11"
+)
+@pytest.mark.parametrize("form", ["avro", "json_schema"])
+async def test_a_schema_has_the_names_that_its_model_asks_for(registry, form: str) -> None:
+    def model(**config) -> type:
+        field = pydantic.Field(serialization_alias="orderId")
+        return pydantic.create_model("Sale", __config__=pydantic.ConfigDict(**config), order_id=(int, field))
+
+    make, former, sale = getattr(registry, form), model(), model(serialize_by_alias=True)
+    assert await read(make(sale), await written(make(former), former(order_id=6))) == sale(order_id=6)
+    assert await read(make(sale), await written(make(sale), sale(order_id=7))) == sale(order_id=7)
+    assert avro_schema(sale)["fields"] == [{"name": "orderId", "type": "long", "aliases": ["order_id"]}]
+    jsonschema.validate({"orderId": 7}, derived_schema(sale))

@@ -54,6 +54,7 @@ class ConfigScope(StrEnum):
         return f"{self} {name}" if name else "the cluster"
 
 
+KEEPS_TASKS: Final = "retention.keep.unfinished.tasks"
 _DEFAULT: Final = 5
 _INHERITED: Final = (2, 3, 4, _DEFAULT)
 _SOURCES: Final = {
@@ -207,7 +208,8 @@ def _config(entry: _Entry) -> DescribedConfig:
         _SOURCES.get(entry.config_source, "unknown"),
         default,
         is_unset or (default is not None and entry.value == default),
-        entry.read_only,
+        entry.read_only
+        and entry.name != KEEPS_TASKS,  # that flag only keeps MirrorMaker from copying the key
         entry.is_sensitive,
         entry.documentation or None,
     )

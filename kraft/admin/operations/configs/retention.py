@@ -10,7 +10,13 @@ from typing import Final
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
 from kraft.admin.operations.backups.status import visible_status
-from kraft.admin.operations.configs.reading import ConfigScope, NewValues, describe_request, inherited_value
+from kraft.admin.operations.configs.reading import (
+    KEEPS_TASKS,
+    ConfigScope,
+    NewValues,
+    describe_request,
+    inherited_value,
+)
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.iceberg.losses import inherited_row_losses, row_losses
 from kraft.admin.operations.records.copying.topic_configs import retention_limit
@@ -25,7 +31,6 @@ from kraft.client.cluster import CachedTopic
 from kraft.process.clock import SystemClock
 
 _POLICY, _TIME, _SIZE = "cleanup.policy", "retention.ms", "retention.bytes"
-KEEPS_TASKS: Final = "retention.keep.unfinished.tasks"
 _TIERED: Final = "remote.storage.enable"
 _BACKUP_TIME: Final = "backup.retention.ms"
 _EARLIEST_LOCAL: Final = -4

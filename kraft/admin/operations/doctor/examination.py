@@ -24,8 +24,7 @@ from kraft.admin.operations.cluster.load import describe_loads
 from kraft.admin.operations.cluster.log_dirs import list_log_dirs
 from kraft.admin.operations.cluster.overview import overview_of
 from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
-from kraft.admin.operations.configs.reading import topic_values
-from kraft.admin.operations.configs.retention import KEEPS_TASKS
+from kraft.admin.operations.configs.reading import KEEPS_TASKS, topic_values
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.doctor import (
     backup_rules,

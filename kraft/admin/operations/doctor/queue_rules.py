@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from kraft.admin.operations.configs.retention import KEEPS_TASKS
+from kraft.admin.operations.configs.reading import KEEPS_TASKS
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.queues.figures import RECENT_MS, QueueDetails, QueuePartition
 from kraft.admin.operations.records.copying.topic_configs import retention_limit

@@ -10,6 +10,7 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from metadata.configs.docs import mirror_maker_exclusions
 
 TOPIC, BROKER, GROUP = 2, 4, 32
 DYNAMIC_TOPIC, DYNAMIC_DEFAULT, STATIC_BROKER, DEFAULT = 1, 3, 4, 5
@@ -163,6 +164,18 @@ def test_internal_segment_bytes_replaces_segment_bytes(wire: Any, make_topic: An
     configs = [{"name": "internal.segment.bytes", "value": "1024"}]
     created = create(wire, "only-validated", validate_only=True, configs=configs)
     assert {each.name for each in created.configs} == described(small)
+
+
+def test_mirror_maker_copies_no_key_that_the_user_has_not_chosen(wire: Any, make_topic: Any) -> None:
+    """MirrorMaker copies the keys that are neither at their default nor read-only."""
+    topic = make_topic(**{"retention.keep.unfinished.tasks": "true", "backup.enable": "false"})
+    asked = {"resource_type": TOPIC, "resource_name": topic, "configuration_keys": None}
+    (result,) = wire.call(ApiKey.DESCRIBE_CONFIGS, 4, resources=[asked]).results
+    copied = [
+        each.name for each in result.configs if each.config_source == DYNAMIC_TOPIC and not each.read_only
+    ]
+    assert copied == ["backup.enable"]
+    assert "backup.enable" in mirror_maker_exclusions().split(",")
 
 
 def test_consoles_find_a_kafka_version(wire: Any) -> None:

@@ -132,7 +132,7 @@ class DescribeConfigsHandler:
         return _Config(
             name=config.name,
             value=None if hidden else config.text,
-            read_only=config.key.read_only,
+            read_only=config.key.read_only or config.key.is_implicit,
             config_source=config.source,
             is_default=config.source is ConfigSource.DEFAULT_CONFIG,
             is_sensitive=hidden,
