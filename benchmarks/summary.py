@@ -64,12 +64,15 @@ TABLES = (
         "Python clients",
         "clients",
         {
-            "produce 50 to 150 B": "produce values of 50 to 150 bytes",
-            "produce one by one 50 to 150 B": "produce them with a call for each record",
-            "consume 50 to 150 B": "consume values of 50 to 150 bytes",
-            "consume one by one 50 to 150 B": "consume them one by one",
-            "produce 1 KiB": "produce values of 1 KiB",
-            "consume 1 KiB": "consume values of 1 KiB",
+            "produce 50 to 150 B, keys on 100 partitions": "100 partitions, keys: produce 50 to 150 bytes",
+            "produce one by one 50 to 150 B, keys on 100 partitions": "100 partitions: produce one by one",
+            "produce one by one, blocking, 50 to 150 B, keys on 100 partitions": (
+                "100 partitions: one by one, with `kraft.sync`"
+            ),
+            "consume 50 to 150 B, keys on 100 partitions": "100 partitions: consume in batches",
+            "consume one by one 50 to 150 B, keys on 100 partitions": "100 partitions: consume one by one",
+            "produce 1 KiB, 1 partition": "1 partition, no keys: produce 1 KiB",
+            "consume 1 KiB, 1 partition": "1 partition: consume in batches",
         },
     ),
     Table("Reading into Arrow", "arrow", {"`to_arrow`, a dataclass": "`to_arrow` of a dataclass"}),

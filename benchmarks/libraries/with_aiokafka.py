@@ -6,16 +6,16 @@ from collections.abc import AsyncIterator, Sequence
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
-from benchmarks.libraries.work import Cost, Stopwatch
+from benchmarks.libraries.work import Cost, Keys, Stopwatch
 
 
-async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+async def produce(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
     """Use `send` and `flush`."""
     async with AIOKafkaProducer(bootstrap_servers=servers) as producer:
         await producer.send_and_wait(topic, b"")
         watch = Stopwatch()
-        for value in values:
-            await producer.send(topic, value)
+        for value, key in zip(values, keys, strict=True):
+            await producer.send(topic, value, key)
         await producer.flush()
         return watch.read()
 

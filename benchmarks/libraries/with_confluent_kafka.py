@@ -8,19 +8,19 @@ from contextlib import closing
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from benchmarks.clients import quiet
-from benchmarks.libraries.work import Cost, Stopwatch
+from benchmarks.libraries.work import Cost, Keys, Stopwatch
 
 
-async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+async def produce(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
     """Use `produce` and `flush`, without delivery callbacks."""
     producer = _producer(servers, topic)
     producer.produce(topic, b"")
     producer.flush()
     watch = Stopwatch()
-    for value in values:
+    for value, key in zip(values, keys, strict=True):
         while True:
             try:
-                producer.produce(topic, value)
+                producer.produce(topic, value, key)
                 break
             except BufferError:
                 producer.poll(0.001)
@@ -76,5 +76,7 @@ def _consumer(servers: str, topic: str) -> Consumer:
     settings = {"group.id": "unused", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10}
     consumer = Consumer(quiet(servers) | settings)
     consumer.get_watermark_offsets(TopicPartition(topic, 0))
-    consumer.assign([TopicPartition(topic, 0, 0)])
+    consumer.assign(
+        [TopicPartition(topic, each, 0) for each in consumer.list_topics(topic).topics[topic].partitions]
+    )
     return consumer

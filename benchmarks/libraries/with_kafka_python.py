@@ -7,16 +7,16 @@ from contextlib import closing
 
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from benchmarks.libraries.work import Cost, Stopwatch
+from benchmarks.libraries.work import Cost, Keys, Stopwatch
 
 
-async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+async def produce(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
     """Use `send` and `flush`."""
     with closing(KafkaProducer(bootstrap_servers=servers)) as producer:
         producer.send(topic, b"").get()
         watch = Stopwatch()
-        for value in values:
-            producer.send(topic, value)
+        for value, key in zip(values, keys, strict=True):
+            producer.send(topic, value, key)
         producer.flush()
         return watch.read()
 
@@ -56,6 +56,6 @@ async def echo(servers: str, topic: str, values: Sequence[bytes]) -> AsyncIterat
 
 def _consumer(servers: str, topic: str) -> KafkaConsumer:
     consumer = KafkaConsumer(bootstrap_servers=servers, auto_offset_reset="earliest")
-    consumer.assign([TopicPartition(topic, 0)])
+    consumer.assign([TopicPartition(topic, each) for each in consumer.partitions_for_topic(topic)])
     consumer.position(TopicPartition(topic, 0))
     return consumer

@@ -5,27 +5,40 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 
 import kraft
-from benchmarks.libraries.work import Cost, Stopwatch
+import kraft.sync
+from benchmarks.libraries.work import KEY_BYTES, Cost, Keys, Stopwatch
 
 
-async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+async def produce(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
     """Use `send_many`."""
     async with kraft.connect(servers) as k:
         await k.topic(topic).send(b"")
         watch = Stopwatch()
-        await k.topic(topic).send_many(values)
+        await k.topic(topic).send_many(values, key=(lambda value: value[:KEY_BYTES]) if keys[0] else None)
         return watch.read()
 
 
-async def produce_singly(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+async def produce_singly(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
     """Use `send_soon`. The `produce` of the other libraries already makes a call for each record."""
     async with kraft.connect(servers) as k:
         target = k.topic(topic)
         await target.send(b"")
         watch = Stopwatch()
-        for value in values:
-            await target.send_soon(value)
+        for value, key in zip(values, keys, strict=True):
+            await target.send_soon(value, key=key)
         await k.flush()
+        return watch.read()
+
+
+async def produce_blocking(servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
+    """Use `send_soon` of `kraft.sync`."""
+    with kraft.sync.connect(servers) as k:
+        target = k.topic(topic)
+        target.send(b"")
+        watch = Stopwatch()
+        for value, key in zip(values, keys, strict=True):
+            target.send_soon(value, key=key)
+        k.flush()
         return watch.read()
 
 

@@ -6,6 +6,10 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple, Protocol
 
+KEY_BYTES = 12
+Keys = Sequence[bytes] | Sequence[None]
+"""The key of each value: its first `KEY_BYTES`, or None for all values."""
+
 
 class Cost(NamedTuple):
     """Seconds of wall time, and of CPU time in all threads of the client's process."""
@@ -26,9 +30,9 @@ class Stopwatch:
 
 
 class Library(Protocol):
-    """A library's module. Topics have one partition, and stopwatches start after connecting."""
+    """A library's module. Stopwatches start after connecting."""
 
-    async def produce(self, servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+    async def produce(self, servers: str, topic: str, values: Sequence[bytes], keys: Keys) -> Cost:
         """Send all values by the library's fastest ordinary call, and wait for the acknowledgements."""
 
     async def consume(self, servers: str, topic: str, size: int) -> Cost:

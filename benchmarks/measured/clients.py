@@ -1,6 +1,6 @@
 """The SDK beside aiokafka, kafka-python and confluent-kafka: records per second, latency and import time.
 
-Each library runs in a fresh process, against one broker and one partition. The libraries take turns, and the
+Each library runs in a fresh process, against one broker. The libraries take turns, and the
 median of five rounds counts; aiokafka and kafka-python join three of them. All consumers read the same
 records, which confluent-kafka wrote, and access each value. Latency is the median time until a lone record is
 acknowledged and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
@@ -33,20 +33,26 @@ DIVISORS = {"confluent-kafka": 1, "kraft": 1, "aiokafka": 8, "kafka-python": 25}
 
 
 class Load(NamedTuple):
-    """`records` values of these `sizes`."""
+    """`records` values of these `sizes`. With several `partitions`, each record has a key of its own."""
 
     name: str
     sizes: Sequence[int]
     records: int
+    partitions: int = 1
 
 
-LOADS = (Load("50 to 150 B", range(50, 151), 200_000), Load("1 KiB", [1024], 80_000))
+LOADS = (
+    Load("50 to 150 B, keys on 100 partitions", range(50, 151), 200_000, 100),
+    Load("50 to 150 B, 1 partition", range(50, 151), 200_000),
+    Load("1 KiB, 1 partition", [1024], 80_000),
+)
 ECHOES = Load("latency", [100], 50)
 
 WORKS = {
     "produce": "produce",
     "consume": "consume",
     "produce_singly": "produce one by one",
+    "produce_blocking": "produce one by one, blocking,",
     "iterate": "consume one by one",
 }
 
@@ -79,8 +85,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     flushed = {"kraft": echoes["echo"]["kraft"], **echoes["flushed_echo"]}
     return [
         *(_rates(load, work, costs[load.name]) for load in LOADS for work in WORKS),
-        _latencies("latency, p50", echoes["echo"]),
-        _latencies("latency, p50; confluent-kafka flushes each record", flushed),
+        _latencies("latency, p50, 1 partition", echoes["echo"]),
+        _latencies("latency, p50, 1 partition; confluent-kafka flushes each record", flushed),
         await _imports(bench),
     ]
 
@@ -89,7 +95,7 @@ def _works_of(load: Load, library: str) -> list[str]:
     if load is ECHOES:
         return ["echo", "flushed_echo"] if library == "confluent-kafka" else ["echo"]
     if library == "kraft":
-        return ["produce", "iterate", "consume", "produce_singly"]
+        return ["produce", "iterate", "consume", "produce_singly", "produce_blocking"]
     if library == "confluent-kafka":  # the first reader finds the broker cold, so only its repetition counts
         return ["produce", "consume", "iterate", "consume"]
     return ["produce", "iterate", "consume"]
@@ -101,11 +107,11 @@ async def _turn(servers: str, load: Load, library: str) -> dict[str, Cost]:
     async with kraft.connect(servers) as k:
         for work in _works_of(load, library):
             writer = "produce.confluent-kafka" if work in ("consume", "iterate") else f"{work}.{library}"
-            topic = f"{writer}.{load.sizes[0]}"
-            await k.topic(topic).create(partitions=1, exist_ok=True)
+            topic = f"{writer}.{load.sizes[0]}.{load.partitions}"
+            await k.topic(topic).create(partitions=load.partitions, exist_ok=True)
             tasks.append(f"{work}:{topic}")
     count = load.records if load is ECHOES else load.records // DIVISORS[library]
-    arguments = (library, ",".join(tasks), servers, count, *load.sizes)
+    arguments = (library, ",".join(tasks), servers, count, int(load.partitions > 1), *load.sizes)
     printed = await _python("-m", "benchmarks.libraries", *map(str, arguments))
     return {work: Cost(*cost) for work, cost in json.loads(printed).items()}
 
@@ -127,13 +133,14 @@ def _median(rounds: Sequence[Cost]) -> Cost:
 
 
 def _rates(load: Load, work: str, all_costs: Costs) -> Figure:
-    costs = all_costs[work.removesuffix("_singly")] | all_costs[work]
+    costs = all_costs[work.partition("_")[0]] | all_costs[work]
     rates = {library: [1 / cost.wall for cost in rounds] for library, rounds in costs.items()}
     beside = tuple(
         Other(library, median(rates[library]), spread=spread_of(rates[library])) for library in OTHERS
     )
     name, own = f"{WORKS[work]} {load.name}", rates["kraft"]
-    note = f"{_median(costs['kraft']).cpu * 1e6:.2f} µs of CPU each"
+    cpu, theirs = (_median(costs[each]).cpu for each in ("kraft", "confluent-kafka"))
+    note = f"{cpu * 1e6:.2f} µs of CPU each, {cpu / theirs:.1f} times confluent-kafka's"
     return Figure(name, median(own), "records/s", note=note, beside=beside, spread=spread_of(own))
 
 
