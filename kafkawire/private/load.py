@@ -44,6 +44,10 @@ class BrokerLoad(msgspec.Struct, frozen=True):
     """By internal topic, the longest load among the partitions that the broker now coordinates."""
     has_compiled_kernels: bool | None = None
     """None for a broker before 0.14.0."""
+    memory_limit_bytes: int | None = None
+    """The broker's share of its container's memory. None without a limit, and before 0.21.0."""
+    memory_budgets_bytes: int = 0
+    """The memory of an idle broker, and the budgets that its settings allow."""
 
 
 DESCRIBE_LOAD: Final = PrivateCall("load.describe", Nothing, BrokerLoad, AclOperation.DESCRIBE, changes=False)

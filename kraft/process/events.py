@@ -30,6 +30,15 @@ from typing import TextIO
 from kraft.process.printable import printable, printable_json
 from kraft.process.repeated_lines import RepeatedLines
 
+LEVELS = {
+    "FATAL": logging.CRITICAL,
+    "ERROR": logging.ERROR,
+    "WARN": logging.WARNING,
+    "INFO": logging.INFO,
+    "DEBUG": logging.DEBUG,
+    "TRACE": logging.DEBUG - 5,
+}
+"""Python's levels, by the names that Log4j has for them."""
 ROOT_LOGGER = "kraft"
 _FIELDS = "kraft_fields"
 _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/+,@")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import os
 import signal
 import threading
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from kraft.process.clock import SystemClock
 from kraft.process.complaints import FAILURE, complain
-from kraft.process.events import Events, LogFormat, configure_logging
+from kraft.process.events import LEVELS, ROOT_LOGGER, Events, LogFormat, configure_logging
 from kraft.process.loop_errors import report_loop_error
 from kraft.process.readiness import NodeAddresses, announce_ready
 from kraft.server.config import NodeConfig
@@ -26,10 +27,12 @@ from kraft.server.data_directories import (
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.system.long_lived import LongLived
+from kraft.server.system.memory_share import share_limit
 from kraft.server.system.open_files import raise_limit
 from kraft.system import loops
 from kraft.system.huge_pages import move_heap_to_huge_pages
 from kraft.system.signals import stop_signals
+from logstore.disk.cgroups import memory_limit
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 
@@ -70,6 +73,7 @@ async def run_node(
 
 def main(config: NodeConfig) -> int:
     """Run one node with its processes; returns the exit status. Raises ConfigError."""
+    share_limit(memory_limit(), config.process.processes)
     if config.process.processes == 1:
         return _run_process(config)
     from kraft.server.processes.further import FurtherProcesses
@@ -89,6 +93,7 @@ def _run_process(config: NodeConfig, further: FurtherProcesses | None = None) ->
         events.warning("config.warning", reason=warning)
     if config.ignored:
         events.info("config.without_effect", keys=",".join(config.ignored))
+    logging.getLogger(ROOT_LOGGER).setLevel(LEVELS[str(config.settings["logging.level"])])
 
     def ready(addresses: NodeAddresses) -> None:
         kafka = addresses.kafka or ("-", "")

@@ -7,11 +7,12 @@ its dirty threshold. A cgroup with a memory limit gets the same share of its own
 
 from __future__ import annotations
 
-import contextlib
 import mmap
 import re
 from collections.abc import Iterator
 from typing import NamedTuple
+
+from logstore.disk.cgroups import memory_limits, system_text
 
 
 class DirtyPages(NamedTuple):
@@ -27,7 +28,7 @@ class DirtyPages(NamedTuple):
 
 def measure_dirty_pages(root: str = "") -> list[DirtyPages]:
     """The dirty pages of the machine, and of each cgroup that limits this process. Empty if unknown."""
-    machine, page = _text(f"{root}/proc/vmstat"), mmap.PAGESIZE
+    machine, page = system_text(f"{root}/proc/vmstat"), mmap.PAGESIZE
     throttle = page * _sum(machine, "nr_dirty_threshold|nr_dirty_background_threshold") // 2
     memory = page * _sum(machine, "nr_free_pages|nr_inactive_file|nr_active_file")
     if not throttle or not memory:
@@ -40,25 +41,14 @@ def measure_dirty_pages(root: str = "") -> list[DirtyPages]:
 
 def _cgroups(root: str) -> Iterator[tuple[int, int]]:
     """The dirty bytes of each cgroup with a limit, and the bytes that its page cache may take."""
-    for controller, path in re.findall(r"(?m)^\d+:(memory|):(.*)$", _text(f"{root}/proc/self/cgroup")):
-        if controller:  # version 1 has no throttle, but a write waits when only dirty pages could be evicted
-            limits, dirty, taken = ["limit_in_bytes"], "total_dirty|total_writeback", "total_rss|total_shmem"
+    for limit in memory_limits(root):
+        if limit.is_version_1:  # it has no throttle, but a write waits when only dirty pages could be evicted
+            dirty, taken = "total_dirty|total_writeback", "total_rss|total_shmem"
         else:
-            limits, dirty, taken = ["max", "high"], "file_dirty|file_writeback", "anon|shmem|kernel"
-        parts = path.rstrip("/").split("/")
-        for depth in range(1, len(parts) + 1):
-            stem = f"{root}/sys/fs/cgroup/{controller}{'/'.join(parts[:depth])}/memory"
-            values = [int(text) for name in limits if (text := _text(f"{stem}.{name}").strip()).isdecimal()]
-            if values and min(values) < 2**62:  # version 1 writes "no limit" as a number
-                status = _text(f"{stem}.stat")
-                yield _sum(status, dirty), max(0, min(values) - _sum(status, taken))
+            dirty, taken = "file_dirty|file_writeback", "anon|shmem|kernel"
+        status = system_text(f"{limit.folder}/memory.stat")
+        yield _sum(status, dirty), max(0, limit.size - _sum(status, taken))
 
 
 def _sum(text: str, names: str) -> int:
     return sum(map(int, re.findall(rf"\n(?:{names}) (\d+)", f"\n{text}")))
-
-
-def _text(path: str) -> str:
-    with contextlib.suppress(OSError), open(path, "rb", buffering=0) as file:
-        return file.read().decode(errors="replace")
-    return ""

@@ -21,6 +21,7 @@ from metadata.configs.node_keys import (
     FAILURE_DETECTION,
     HTTP_API,
     IDENTITY,
+    LOGGING,
     METRICS,
     MIRRORS,
     broker_setting,
@@ -469,6 +470,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Producers and transactions", PRODUCERS),
     ("Groups", GROUPS),
     ("Share groups", SHARE_GROUPS),
+    ("Logging", LOGGING),
     ("Metrics", METRICS),
 )
 

@@ -54,7 +54,8 @@ NETWORK: Final = (
         "queued.max.request.bytes",
         _LONG,
         -1,
-        "Memory budget for all requests and responses in progress; -1 is 512 MiB.",
+        "Memory budget for all requests and responses in progress; -1 is 512 MiB, or less in a small "
+        "container.",
     ),
     broker_setting(
         "connections.max.idle.ms", _LONG, 600_000, "Time after which an idle connection is closed."

@@ -410,6 +410,19 @@ FAILURE_DETECTION: Final = (
     ),
 )
 
+LOGGING_LEVEL: Final = "logging.level"
+LOGGING_LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
+
+LOGGING: Final = (
+    node_setting(
+        LOGGING_LEVEL,
+        _STRING,
+        "INFO",
+        "Ours. The level of the node's log at its start. Warnings about its settings are always logged.",
+        OneOf(LOGGING_LEVELS),
+    ),
+)
+
 METRICS: Final = (
     node_setting(
         "metrics.names",

@@ -8,6 +8,7 @@ from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import LONG_MAX, Between, ConfigType, UpdateMode
 
 CACHE_BYTES: Final = "remote.log.cache.bytes"
+LEAST_CACHE_BYTES: Final = 16 << 20
 FETCH_WAIT: Final = "remote.fetch.max.wait.ms"
 SEARCH_TIMEOUT: Final = "remote.list.offsets.request.timeout.ms"
 FETCH_RATE: Final = "remote.log.manager.fetch.max.bytes.per.second"
@@ -19,7 +20,7 @@ REMOTE_READS: Final = (
         ConfigType.LONG,
         128 << 20,
         "Ours. A broker's memory for records from the bucket. The memory is freed a minute after its use.",
-        Between(16 << 20, LONG_MAX),
+        Between(LEAST_CACHE_BYTES, LONG_MAX),
         update=UpdateMode.CLUSTER_WIDE,
     ),
     broker_setting(

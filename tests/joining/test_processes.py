@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from cli.run import RunOptions, read_start
 from kraft.server.config import Address, ConfigError, NodeConfig, ProcessConfig, Role, build_config
 from kraft.server.config.start import Start
-from kraft.server.processes.count import process_count, usable_cores
+from kraft.server.processes.count import process_count, usable_processes
 from kraft.server.processes.layout import further_configs
 from tests.joining.nodes import Machine, ask, kraft, machines
 from tests.waiting import PATIENCE, until
@@ -86,11 +86,30 @@ def test_the_number_covers_each_process_with_logs(tmp_path: Path) -> None:
 
 
 @pytest.mark.linux
-def test_auto_keeps_within_a_quota(tmp_path: Path) -> None:
-    (tmp_path / "cpu.max").write_text("max 100000\n")
-    assert usable_cores(tmp_path) == len(os.sched_getaffinity(0))
-    (tmp_path / "cpu.max").write_text("50000 100000\n")
-    assert usable_cores(tmp_path) == 1
+@pytest.mark.parametrize(
+    ("group", "files", "is_limited"),
+    [
+        ("0::/a", {"a/cpu.max": "max 100000", "a/memory.max": "max"}, False),
+        ("0::/a", {"a/cpu.max": "50000 100000"}, True),
+        ("0::/a/b", {"a/cpu.max": "100000 100000", "a/b/cpu.max": "max 100000"}, True),
+        ("0::/", {"memory.max": str(300 << 20)}, True),
+        ("3:cpu,cpuacct:/a", {"cpu/a/cpu.cfs_quota_us": "-1", "cpu/a/cpu.cfs_period_us": "100000"}, False),
+        (
+            "3:cpu,cpuacct:/docker/a",
+            {"cpu/cpu.cfs_quota_us": "25000", "cpu/cpu.cfs_period_us": "100000"},
+            True,
+        ),
+        ("4:memory:/a", {"memory/a/memory.limit_in_bytes": str(100 << 20)}, True),
+    ],
+)
+def test_auto_keeps_within_the_limits(
+    group: str, files: dict[str, str], is_limited: bool, tmp_path: Path
+) -> None:
+    texts = {"proc/self/cgroup": group} | {f"sys/fs/cgroup/{path}": text for path, text in files.items()}
+    for path, text in texts.items():
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / path).write_text(f"{text}\n")
+    assert usable_processes(str(tmp_path)) == (1 if is_limited else len(os.sched_getaffinity(0)))
 
 
 async def get(machine: Machine, path: str) -> Any:

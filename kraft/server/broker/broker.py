@@ -67,7 +67,7 @@ from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.context import Dial, MirrorContext
 from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.high_watermarks import HighWatermarks
-from kraft.server.broker.monitoring.load_monitor import LoadMonitor
+from kraft.server.broker.monitoring.load_monitor import LoadMonitor, memory_budgets
 from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dynamic_listeners import apply_tls_configs
 from kraft.server.broker.network.unsupported_clients import UnsupportedClients
@@ -420,7 +420,11 @@ def _context(
         transactions=coordination.transactions,
         turns=base.turns,
         traffic=traffic,
-        load=LoadMonitor(lambda: maintenance.cleaner.backlog_bytes, coordinators),
+        load=LoadMonitor(
+            lambda: maintenance.cleaner.backlog_bytes,
+            coordinators,
+            lambda: memory_budgets(configuration, base.metadata.image),
+        ),
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
         quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),

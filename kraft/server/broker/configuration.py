@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
+from kraft.server.system.memory_share import scaled
 from logstore.config import LogConfig
 from metadata.configs.bucket_keys import STORE_KEYS
 from metadata.configs.keys import (
@@ -132,6 +133,12 @@ class BrokerConfiguration:
         value = self.current_value(image, name)
         assert isinstance(value, int), name
         return value
+
+    def current_budget(self, image: MetadataImage, name: str) -> int:
+        """The current value of a dynamic key for memory. Its default follows the container's limit."""
+        layers = self.layers(image)
+        is_given = any(name in each for each in (layers.static, layers.cluster, layers.broker))
+        return self.current(image, name) if is_given else scaled(self.current(image, name))
 
     def current_value(self, image: MetadataImage, name: str) -> ConfigValue:
         """The current value of a dynamic key."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final
 
 from kraft.server.config import ConfigError, Role
@@ -14,9 +13,11 @@ from kraft.server.config.values import parse_items
 from kraft.server.processes.layout import MAX_PROCESSES, folder_of
 from kraft.server.system.threads import allowed_cores
 from kraft.system import CAN_FORK
+from logstore.disk.cgroups import cpu_limit, memory_limit
 
 AUTO: Final = "auto"
-_CGROUPS: Final = Path("/sys/fs/cgroup")
+_LEAST_MEMORY: Final = 256 << 20
+"""Bytes of a container's limit for each process that `auto` starts."""
 
 
 def process_count(start: Start, wanted: str) -> int:
@@ -35,7 +36,7 @@ def process_count(start: Start, wanted: str) -> int:
     if not CAN_FORK and wanted != "1":
         raise ConfigError(f"--processes {wanted}: needs Linux. Remove the flag, or start several nodes.")
     if wanted == AUTO:
-        return max(needed, min(usable_cores(), MAX_PROCESSES))
+        return max(needed, min(usable_processes(), MAX_PROCESSES))
     if int(wanted) < needed:
         raise ConfigError(
             f"{folder}: process {needed} still has replicas. Start with --processes {needed}. "
@@ -44,14 +45,12 @@ def process_count(start: Start, wanted: str) -> int:
     return int(wanted)
 
 
-def usable_cores(cgroups: Path = _CGROUPS) -> int:
-    """The cores on which this process may run, within the CPU quota of its container."""
-    cores = allowed_cores()
-    try:
-        quota, period = map(int, (cgroups / "cpu.max").read_text("ascii").split())
-    except (OSError, ValueError):  # no such file, or the quota "max"
-        return cores
-    return min(cores, math.ceil(quota / period))
+def usable_processes(root: str = "") -> int:
+    """A process for each core, as far as the container's limits of CPU and memory allow."""
+    cores, memory = cpu_limit(root), memory_limit(root)
+    by_cores = MAX_PROCESSES if cores is None else math.ceil(cores)
+    by_memory = MAX_PROCESSES if memory is None else memory // _LEAST_MEMORY
+    return max(1, min(allowed_cores(), by_cores, by_memory))
 
 
 def _last_with_logs(log_dirs: Iterable[str]) -> tuple[int, str]:

@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.read_threads import ReadThreads
+from kraft.server.system.memory_share import scaled
 from kraft.server.system.threads import give_way
 from logstore.busy import Busy
 from logstore.segments.loads import DiskLoad, Load
@@ -88,7 +89,7 @@ def _finish(load: DiskLoad, work: asyncio.Future[None]) -> None:
     work.get_loop().call_later(KEPT_FOR, _discard, load)
     load.finish()
     if load.kept_bytes:
-        while _kept and sum(_kept.values()) + load.kept_bytes > MAX_KEPT_BYTES:
+        while _kept and sum(_kept.values()) + load.kept_bytes > scaled(MAX_KEPT_BYTES):
             oldest = next(iter(_kept))
             _discard(oldest)
         _kept[load] = load.kept_bytes

@@ -89,6 +89,7 @@ CASES = [
         "warning broker-overloaded",
         evidence(loads={1: BrokerLoad(LoopLoad(30_000, 1, {}, {}, True), 0, 0, {})}),
     ),
+    ("warning memory-over-limit", evidence(loads={1: BrokerLoad(None, 0, 0, {}, True, GIB, 2 * GIB)})),
     ("note uncompiled-kernels", evidence(loads={1: BrokerLoad(None, 0, 0, {}, False)})),
     ("note cleaner-behind", evidence(loads={1: BrokerLoad(None, GIB, 3_600_000, {})})),
     (

@@ -60,7 +60,7 @@ def test_the_advice_depends_on_whether_the_broker_gets_its_core(load, advice) ->
 
 
 async def test_waits_for_memory_are_overload_although_the_loop_is_idle(caplog) -> None:
-    monitor = LoadMonitor(lambda: 0, ())
+    monitor = LoadMonitor(lambda: 0, (), lambda: 0)
     monitor.memory_waits = lambda: MemoryWaits(7, (Client("User:a", "fleet"), 1000))
     for second in range(31):
         monitor.tick(second)
@@ -74,7 +74,7 @@ async def test_waits_for_memory_are_overload_although_the_loop_is_idle(caplog) -
 
 async def test_the_cleaner_is_behind_only_while_its_backlog_lasts() -> None:
     backlog, behind = 0, []
-    monitor = LoadMonitor(lambda: backlog, ())
+    monitor = LoadMonitor(lambda: backlog, (), lambda: 0)
     for minute in range(60):
         backlog = 0 if minute in (20, 53) else FULL_BACKLOG_BYTES
         monitor.tick(minute * 60)

@@ -41,6 +41,17 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
     if load.loop is not None and load.loop.is_overloaded:
         is_short_of_memory = load.loop.memory_shortage >= _MOSTLY
         yield (_short_of_memory if is_short_of_memory else _overloaded)(broker_id, load.loop)
+    if load.memory_limit_bytes is not None and load.memory_budgets_bytes > load.memory_limit_bytes:
+        summary = (
+            f"A broker may take {format_size(load.memory_budgets_bytes)} of memory, "
+            f"and its limit is {format_size(load.memory_limit_bytes)}."
+        )
+        advice = (
+            "Raise its container's limit, or remove queued.max.request.bytes, "
+            "log.cleaner.dedupe.buffer.size and remote.log.cache.bytes, whose defaults follow the limit."
+        )
+        command = f"kraft brokers describe {broker_id}"
+        yield Finding("memory-over-limit", "warning", summary, subjects, advice, command)
     if load.cleaner_behind_ms >= MAX_CLEANER_BEHIND_MS:
         summary = (
             f"Compaction has been behind for {format_age(load.cleaner_behind_ms)}: "

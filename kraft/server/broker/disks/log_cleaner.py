@@ -67,7 +67,7 @@ class CleanerSettings(msgspec.Struct, frozen=True):
         return cls(
             enabled=bool(configuration.value("log.cleaner.enable")),
             backoff=configuration.current(image, "log.cleaner.backoff.ms") / 1000,
-            memory=configuration.current(image, "log.cleaner.dedupe.buffer.size"),
+            memory=configuration.current_budget(image, "log.cleaner.dedupe.buffer.size"),
             chunk=configuration.current(image, "log.cleaner.io.buffer.size"),
             bytes_per_second=rate,
         )

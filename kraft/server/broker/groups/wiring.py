@@ -16,6 +16,7 @@ from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.system.memory_share import scaled
 from metadata.configs.group_keys import ASSIGNOR_NAMES
 from metadata.configs.keys import GROUP_LIMITS
 from metadata.configs.share_settings import KnownShareSettings
@@ -99,6 +100,7 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
     policy = MigrationPolicy(configuration.value("group.consumer.migration.policy"))
     timing = GroupTimings(configuration).of(MetadataImage(), "")
     return GroupConfig(
+        max_member_bytes=scaled(GroupConfig().max_member_bytes),
         min_session_timeout_ms=number("group.min.session.timeout.ms"),
         max_session_timeout_ms=number("group.max.session.timeout.ms"),
         initial_rebalance_delay_ms=number("group.initial.rebalance.delay.ms"),

@@ -11,6 +11,7 @@ from typing import Any, Final
 from kafkawire.kernels import IS_COMPILED
 from kafkawire.private.load import BrokerLoad
 from kraft.process.events import Events
+from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.disks.log_cleaner import FULL_BACKLOG_BYTES
 from kraft.server.broker.monitoring.load_window import (
@@ -19,9 +20,13 @@ from kraft.server.broker.monitoring.load_window import (
     LoopSample,
     loop_load,
 )
+from kraft.server.broker.network.connection_limits import connection_limits
 from kraft.server.broker.network.request_memory import MemoryWaits
 from kraft.server.broker.part import Part
 from kraft.server.stepping.scheduler import Scheduler
+from kraft.server.system.memory_share import IDLE_MEMORY, memory_share
+from metadata.configs.remote_read_keys import CACHE_BYTES
+from metadata.image import MetadataImage
 
 SHORT_FOR: Final = 5
 """Consecutive samples with waits for memory after which the broker warns."""
@@ -35,14 +40,25 @@ def sample_loop(now: float) -> LoopSample:
     return LoopSample(now, time.thread_time(), Scheduler.current().usage())
 
 
+def memory_budgets(configuration: BrokerConfiguration, image: MetadataImage) -> int:
+    """The bytes of an idle broker, and of the budgets that a user can set."""
+    requests = connection_limits(configuration).max_request_memory
+    others = ("log.cleaner.dedupe.buffer.size", CACHE_BYTES)
+    return IDLE_MEMORY + requests + sum(configuration.current_budget(image, each) for each in others)
+
+
 class LoadMonitor(Part):
-    """Samples the event loop and the cleaner. `cleaner_backlog` gives bytes."""
+    """Samples the event loop and the cleaner. `cleaner_backlog` and `budgets` give bytes."""
 
     def __init__(
-        self, cleaner_backlog: Callable[[], int], coordinators: Sequence[CoordinatorRuntime[Any]]
+        self,
+        cleaner_backlog: Callable[[], int],
+        coordinators: Sequence[CoordinatorRuntime[Any]],
+        budgets: Callable[[], int],
     ) -> None:
         self._cleaner_backlog = cleaner_backlog
         self._coordinators = coordinators
+        self._budgets = budgets
         self._samples: deque[LoopSample] = deque(maxlen=WINDOW_INTERVALS + 1)
         self._behind_since: float | None = None
         self._short_samples = 0
@@ -85,6 +101,8 @@ class LoadMonitor(Part):
                 if (seconds := _load_times(each))
             },
             has_compiled_kernels=IS_COMPILED,
+            memory_limit_bytes=memory_share(),
+            memory_budgets_bytes=self._budgets(),
         )
 
 

@@ -6,6 +6,7 @@ import msgspec
 
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.network.request_memory import LIMIT as REQUEST_MEMORY
+from kraft.server.system.memory_share import scaled
 
 
 class ConnectionLimits(msgspec.Struct, frozen=True):
@@ -23,6 +24,6 @@ def connection_limits(configuration: BrokerConfiguration) -> ConnectionLimits:
     request_memory = configuration.number("queued.max.request.bytes")
     return ConnectionLimits(
         max_frame=configuration.number("socket.request.max.bytes"),
-        max_request_memory=request_memory if request_memory > 0 else REQUEST_MEMORY,
+        max_request_memory=request_memory if request_memory > 0 else scaled(REQUEST_MEMORY),
         max_idle=configuration.seconds("connections.max.idle.ms"),
     )

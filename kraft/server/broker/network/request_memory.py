@@ -26,6 +26,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.network.memory_budget import MIN_BUDGET, MemoryAccount, MemoryBudget
+from kraft.server.system.memory_share import scaled
 
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""
@@ -111,7 +112,7 @@ class RequestMemory:
 
     def __init__(self, limit: int = LIMIT) -> None:
         self._limit = limit
-        self.budget = MemoryBudget(max(limit, MIN_BUDGET), self._reclaim)
+        self.budget = MemoryBudget(max(limit, min(MIN_BUDGET, scaled(LIMIT))), self._reclaim)
         self.budget.on_release.append(self._serve_soon)
         self._account = self.budget.incoming
         self._next_reclaim = 0.0

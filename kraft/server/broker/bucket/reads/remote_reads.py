@@ -15,7 +15,13 @@ from logstore.remote.reads.cache import ExtentRequest
 from logstore.remote.reads.cached_segment import find_batches
 from logstore.remote.reads.read_cache import ReadCache
 from logstore.remote.reads.reader import RemoteReader
-from metadata.configs.remote_read_keys import CACHE_BYTES, CONCURRENT_READS, FETCH_RATE, effective
+from metadata.configs.remote_read_keys import (
+    CACHE_BYTES,
+    CONCURRENT_READS,
+    FETCH_RATE,
+    LEAST_CACHE_BYTES,
+    effective,
+)
 from metadata.configs.types import LONG_MAX
 from metadata.image import MetadataImage
 from replication.fetches.throttles import ByteBudget
@@ -44,7 +50,8 @@ class RemoteReads(Part):
         current = partial(self._access.base.configuration.current, image)
         self._rate = effective(FETCH_RATE, current(FETCH_RATE))
         self._concurrency = effective(CONCURRENT_READS, current(CONCURRENT_READS))
-        self.cache.resize(current(CACHE_BYTES))
+        cache_bytes = self._access.base.configuration.current_budget(image, CACHE_BYTES)
+        self.cache.resize(max(cache_bytes, LEAST_CACHE_BYTES))
 
     def tick(self, now: float) -> None:
         """See `Part`."""

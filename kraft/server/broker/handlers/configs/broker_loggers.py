@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.process.events import ROOT_LOGGER
+from kraft.process.events import LEVELS, ROOT_LOGGER
 from metadata.configs.keys import ConfigKey, ConfigSource, ConfigType, KeyScope, ResolvedConfig, UpdateMode
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -16,15 +15,6 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.decision import shorten_message
 
-_LEVELS: Final = {
-    "FATAL": logging.CRITICAL,
-    "ERROR": logging.ERROR,
-    "WARN": logging.WARNING,
-    "INFO": logging.INFO,
-    "DEBUG": logging.DEBUG,
-    "TRACE": logging.DEBUG - 5,
-}
-
 
 def describe_loggers(node_id: int, resource_name: str) -> dict[str, ResolvedConfig]:
     """The effective level of each logger. Raises KafkaError if another broker is meant."""
@@ -33,7 +23,7 @@ def describe_loggers(node_id: int, resource_name: str) -> dict[str, ResolvedConf
             ConfigKey(
                 name, ConfigType.STRING, None, "Log level.", scope=KeyScope.NODE, update=UpdateMode.PER_BROKER
             ),
-            next((text for text, level in _LEVELS.items() if level <= logger.getEffectiveLevel()), "TRACE"),
+            next((text for text, level in LEVELS.items() if level <= logger.getEffectiveLevel()), "TRACE"),
             ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG,
             (),
         )
@@ -76,6 +66,6 @@ def _level(change: ConfigAlteration, loggers: dict[str, logging.Logger]) -> int:
         if change.name == "root":
             raise KafkaError(ErrorCode.INVALID_REQUEST, "The level of the root logger cannot be deleted.")
         return logging.NOTSET
-    if change.value not in _LEVELS:
-        raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown log level. Use one of {', '.join(_LEVELS)}.")
-    return _LEVELS[change.value]
+    if change.value not in LEVELS:
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown log level. Use one of {', '.join(LEVELS)}.")
+    return LEVELS[change.value]

@@ -27,6 +27,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.decoding import record_starts
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
+from kraft.server.system.memory_share import scaled
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from logstore.segments.loads import Load
@@ -113,7 +114,7 @@ class KeptBytes:
         self.total += size - self._sizes.pop(reader, 0)
         if size:
             self._sizes[reader] = size
-            while self.total > MAX_KEPT_BYTES:
+            while self.total > scaled(MAX_KEPT_BYTES):
                 next(iter(self._sizes)).clear()
 
 
