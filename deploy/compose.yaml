@@ -1,11 +1,11 @@
 # Three nodes on one machine:
-#   docker compose -f deploy/compose.yaml up --build --wait
+#   docker compose -f deploy/compose.yaml up --wait
 # Clients on the host use 127.0.0.1:19092, and containers in this network use kraft-1:9092.
 # The schema registry is at http://127.0.0.1:8081, and in this network at http://kraft-1:8081.
 name: kraft
 
 x-node: &node
-  image: localhost/kraft-node
+  image: localhost/kraft-node:slim
   pull_policy: never
   depends_on:
     token:
@@ -28,11 +28,12 @@ x-node: &node
 services:
   # Makes the join token once. The node at the token's first address founds the cluster.
   token:
-    image: localhost/kraft-node
+    image: localhost/kraft-node:slim
     build:
       context: ..
       dockerfile: deploy/Containerfile
-    pull_policy: build
+      target: slim
+    pull_policy: never  # builds the image only if it is missing
     network_mode: none
     entrypoint: [sh, -ec]
     command:

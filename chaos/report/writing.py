@@ -6,6 +6,7 @@ import importlib.util
 from pathlib import Path
 
 from chaos.report.report import RunRecord
+from kraft.system.extras import how_to_get
 
 HTML_NAME = "report.html"
 PNG_NAME = "report.png"
@@ -18,7 +19,7 @@ class ReportError(Exception):
 def require_drawing() -> None:
     """Raises ReportError if matplotlib is not installed. Call this before a long run."""
     if importlib.util.find_spec("matplotlib") is None:
-        raise ReportError("a report needs matplotlib: pip install 'kraft-node[chaos]'")
+        raise ReportError(f"a report needs matplotlib: {how_to_get('chaos')}")
 
 
 def write_report(record: RunRecord, directory: Path) -> tuple[Path, Path]:

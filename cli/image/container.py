@@ -105,6 +105,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
     given, warnings = with_current_limits(given)
+    given = java.logging_defaults(environment) | given
     warnings += java.tuning_warnings(environment)
     if replaced := replaced_variables(sources):
         warnings.append(f"{', '.join(replaced)}: ignored, as in Kafka, because a file has the settings.")

@@ -19,8 +19,10 @@ from cli.image.programs import (
 from cli.image.start_scripts import EMPTY_SCRIPT, SOURCED_SCRIPTS
 from cli.image.stock_files import STOCK_FILES
 
+# Linux drops a signal for which process 1 has no handler, unless the signal is blocked. `env` blocks SIGTERM
+# for the time that Python takes to start.
 _LAUNCHER: Final = """\
-#!{python} {option}
+#!/usr/bin/env -S --block-signal=TERM "{python}" {option}
 import sys
 
 from kraft.__main__ import find_server
@@ -33,6 +35,7 @@ sys.exit(main(sys.argv))
 _ALL_STEPS: Final = """\
 #!/bin/bash
 set -e
+trap 'exit 143' TERM
 . "${0%/*}/bash-config"
 for each; do [[ $each =~ ^[A-Za-z_][A-Za-z0-9_]*= ]] && export "$each"; done
 "${0%/*}/configure"

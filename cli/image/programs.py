@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import Final
 
 from cli.image.init_process import fork_below_init
+from kraft import compiled
 from kraft.process.complaints import complain
 from kraft.system import posix
 from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
@@ -79,14 +80,19 @@ _WITHOUT_FILES: Final = ("nc", "kraft-ready")
 def main(argv: Sequence[str]) -> int:
     """Run the program `argv[0]`; returns the exit status."""
     name, arguments = _name_of(argv[0]), list(argv[1:])
-    exit_on_sigterm_as_pid_1()
     if name not in _WITHOUT_FILES:
         from cli.image.users import become_owner
 
         become_owner([sys.executable, PYTHON_OPTION, *argv])
-    if runs_node(name, arguments):
+    is_node = runs_node(name, arguments)
+    if is_node:
         exit_on_stop_signals()
+    else:
+        exit_on_sigterm_as_pid_1()
+    posix.signal.pthread_sigmask(posix.signal.SIG_UNBLOCK, {signal.SIGTERM})  # see the launcher in `layout`
+    if is_node:
         fork_below_init()
+        compiled.load()
     if name in TOOLS:
         return int(import_module(f"cli.image.tools.{TOOLS[name]}").main(arguments))
     if name in REPLACED_TOOLS:
@@ -134,8 +140,7 @@ def _replace_process(command: list[str]) -> int:
         signal.signal(number, signal.SIG_DFL)
     is_own = command[0] in OWN_COMMANDS
     program = os.path.join(os.path.dirname(sys.executable), command[0]) if is_own else command[0]
-    if is_own and command[1:2] == ["run"]:  # as in the container's arguments `kraft-node run`
-        fork_below_init()
+    fork_below_init()  # as process 1, the program would not get a SIGTERM for which it has no handler
     try:
         os.execvp(program, command)
     except OSError as error:

@@ -17,6 +17,7 @@ from cli.image import bitnami, java
 from cli.image.announcement import announcing
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import parse_topics
+from cli.image.ignored_variables import ignored_variables
 from cli.image.membership import single_by_default
 from cli.image.published_port import with_published_port
 from cli.image.start_scripts import start_environment
@@ -66,7 +67,8 @@ def _configure(
     node = read_container(request, environment)
     config = _node_config(node, stop, at_end)
     warnings = (*node.warnings, *monitoring_warnings(node, config), *_changed_users(node, config))
-    config = replace(config, warnings=(*config.warnings, *warnings))
+    ignored = ignored_variables(environment, config.network)
+    config = replace(config, warnings=(*config.warnings, *warnings, *ignored))
     store_first_users(node, config)
     # In Kubernetes, nothing publishes a port.
     if node.has_default_listener and "KUBERNETES_SERVICE_HOST" not in environment:

@@ -1,4 +1,6 @@
-"""The fixtures `engine` and `rig`, each with the image of this checkout.
+"""The fixtures `engine` and `rig`, with the images of this checkout.
+
+The tests of `engine` run with the slim image and with the full one, both built with the default arguments.
 
 `CONTAINERS_RIG` names the rig's folder, and selects the rig even beside the user's own engine.
 `CONTAINERS_IMAGE` names an image that the engine already has, which saves the build.
@@ -8,11 +10,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.containers.engines import IMAGE, Engine, own_engine, own_program, rig_engine
+from tests.containers.engines import IMAGE, SLIM_IMAGE, Engine, own_engine, own_program, rig_engine
 
 GIVEN_RIG = os.environ.get("CONTAINERS_RIG")
 GIVEN_IMAGE = os.environ.get("CONTAINERS_IMAGE")
@@ -34,10 +37,18 @@ def rig() -> Iterator[Engine]:
 
 
 @pytest.fixture(scope="session")
-def engine(request: pytest.FixtureRequest) -> Iterator[Engine]:
+def own_or_rig(request: pytest.FixtureRequest) -> Iterator[Engine]:
     """The user's Docker or podman if one answers, and otherwise the rig."""
     if not GIVEN_RIG and (program := own_program()):
         with own_engine(program, GIVEN_IMAGE or IMAGE) as own:
             yield with_image(own)
     else:
         yield request.getfixturevalue("rig")
+
+
+@pytest.fixture(scope="session", params=["given"] if GIVEN_IMAGE else ["slim", "full"])
+def engine(request: pytest.FixtureRequest, own_or_rig: Engine) -> Engine:
+    if request.param != "slim":
+        return own_or_rig
+    own_or_rig.build(SLIM_IMAGE, own_or_rig.source, "--target=slim")
+    return replace(own_or_rig, image=SLIM_IMAGE)

@@ -16,6 +16,7 @@ from pathlib import Path
 CHECKOUT = Path(__file__).resolve().parents[2]
 RIG_SCRIPTS = CHECKOUT / "tests/containers/rig"
 IMAGE = "localhost/kraft-node:test"
+SLIM_IMAGE = f"{IMAGE}-slim"
 COMMAND_TIMEOUT = 600
 BUILD_TIMEOUT = 1800
 
@@ -71,9 +72,9 @@ class Engine:
             raise AssertionError(f"{shlex.join(map(str, words))} exited with {done.returncode}:\n{said}")
         return done
 
-    def build(self, image: str, source: Path) -> None:
-        """Build the plain image from a tree of the project."""
-        words = ("build", "--build-arg", "COMPILED=0", "-f", "deploy/Containerfile", "-t", image, ".")
+    def build(self, image: str, source: Path, *options: str) -> None:
+        """Build an image from a tree of the project."""
+        words = ("build", *options, "-f", "deploy/Containerfile", "-t", image, ".")
         self.run(self.program, *words, folder=source, timeout=BUILD_TIMEOUT)
 
 

@@ -93,7 +93,7 @@ async def test_without_the_extra_each_command_names_it(site, monkeypatch):  # no
         monkeypatch.setattr(module, "_LIBRARIES", ("no_such_library",))
     await create_topic(site, "events", partitions=1, configs={"iceberg.enable": "true"})
     await send(site, "events", "a")
-    await until(lambda: find_table(site, "events"), lambda table: table and table.problem == NO_EXTRA)
+    await until(lambda: find_table(site, "events"), lambda table: table and NO_EXTRA in (table.problem or ""))
     for line in ("iceberg flush events --wait 1ms", "sql 'from events'"):
         assert NO_EXTRA in (await CommandRunner().run(line, status=None)).stderr.splitlines()[-1]
 

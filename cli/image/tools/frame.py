@@ -81,9 +81,8 @@ class ToolParser(argparse.ArgumentParser):
         if unknown:
             # Only a flag is quoted, since a value may be a password.
             self.unsupported(unknown[0].partition("=")[0] if unknown[0].startswith("-") else "an argument")
-        if getattr(options, "bootstrap_server", "") is None and not getattr(
-            options, "bootstrap_controller", ""
-        ):
+        has_other_address = getattr(options, "bootstrap_controller", "") or getattr(options, "zookeeper", "")
+        if getattr(options, "bootstrap_server", "") is None and not has_other_address:
             self.error("--bootstrap-server must be specified")
         return options
 

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final
 
-from cli.image.tools.frame import ToolParser, is_given, properties, run_connected, topic_pattern
+from cli.image.tools.frame import PATIENCE, ToolParser, is_given, properties, run_connected, topic_pattern
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.describe_topic_partitions import (
@@ -66,6 +66,7 @@ def main(arguments: list[str]) -> int:
 def _read_options(arguments: list[str]) -> argparse.Namespace:
     parser = ToolParser("kafka-topics", "kraft topics")
     parser.add_connection()
+    parser.add_argument("--zookeeper", metavar="HOST:PORT", help="finds the brokers that meet there")
     parser.add_switches(*_ACTIONS, *_FILTERS, "topics-with-overrides")
     parser.add_switches("if-exists", "if-not-exists", "exclude-internal")
     parser.add_argument("--topic", help="a name for --create, and otherwise a regular expression")
@@ -86,6 +87,12 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
         parser.error('Missing required argument "[topic]"')
     if options.alter and options.partitions is None:
         parser.error('Missing required argument "[partitions]"')
+    if options.bootstrap_server is None:
+        from cli.image.zookeeper.lookup import bootstrap_servers
+
+        options.bootstrap_server = bootstrap_servers(options.zookeeper, PATIENCE)
+        if not options.bootstrap_server:
+            parser.error("--zookeeper lists no broker with a PLAINTEXT listener. Use --bootstrap-server")
     return options
 
 

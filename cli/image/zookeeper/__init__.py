@@ -5,5 +5,5 @@ meet in the file's ZooKeeper: the first founds a dynamic quorum, and the others 
 ids and addresses, and a node that has data can start without it.
 
 `seating` decides, `meeting` does so under a lock in ZooKeeper, and `session` speaks the protocol. `forming`
-turns the outcome into a node's configuration.
+turns the outcome into a node's configuration. `lookup` finds the brokers for a tool.
 """

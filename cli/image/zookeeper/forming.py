@@ -19,7 +19,15 @@ from cli.image.settings import DEFAULT_ORIGIN, default
 from cli.image.zookeeper.meeting import Meeting
 from cli.image.zookeeper.seating import Broker, Seat
 from cli.run import node_config
-from kraft.server.config import Address, ConfigError, NodeConfig, Setting, build_config
+from kraft.server.config import (
+    Address,
+    ConfigError,
+    NetworkConfig,
+    NodeConfig,
+    SecurityProtocol,
+    Setting,
+    build_config,
+)
 from kraft.server.config.machine import is_own_host
 from kraft.server.config.network import DEFAULT_NODE_PORT, inter_broker_name
 from kraft.server.config.setting import SettingSource
@@ -49,13 +57,15 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     is_new = not has_data and stored is None
     meeting.connect(is_new=is_new)
     start, address = _reachable(start, alone, meeting)
+    for_tools = _plain_address(start, alone.network)
     if reason := "" if stored else _reason_to_stay_alone(node, start, draft, address, has_data=has_data):
-        own, config = Broker(alone.network.advertised_node_listener, alone.node_id, draft, reason), alone
+        own_address, config = alone.network.advertised_node_listener, alone
+        own = Broker(own_address, alone.node_id, draft, reason, for_tools=for_tools)
         seat = meeting.take_seat(own, draft, is_new=is_new)
     else:
         if stored is not None:
             _check_same_id(start, stored)
-        own = Broker(address, stored.node_id if stored else _given_id(start), stored)
+        own = Broker(address, stored.node_id if stored else _given_id(start), stored, for_tools=for_tools)
         seat = meeting.take_seat(own, draft, is_new=is_new)
         if seat != stored:
             _write_seat(start, seat)
@@ -103,6 +113,16 @@ def _reason_to_stay_alone(
     except ConfigError:
         return f"has no inter-broker password or certificate that can authenticate nodes. {remedy}"
     return ""
+
+
+def _plain_address(start: Start, network: NetworkConfig) -> Address | None:
+    """A PLAINTEXT listener. That between brokers comes first, since other containers reach it."""
+    plain = {
+        name: at
+        for name, at in network.advertised_listeners
+        if network.protocols[name] is SecurityProtocol.PLAINTEXT
+    }
+    return plain.get(inter_broker_name(start.given, plain))
 
 
 def _given_id(start: Start) -> int | None:

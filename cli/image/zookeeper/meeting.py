@@ -49,6 +49,11 @@ _WITHOUT_ZOOKEEPER: Final = (
 _Stored = TypeVar("_Stored", Roll, Broker)
 
 
+def root_of(chroot: str, name: str = "/kraft-node-cluster") -> str:
+    """The znode of a chroot's cluster."""
+    return name + chroot.replace("/", "-")
+
+
 class Meeting:
     """One process's part in the meeting. Call `connect`, `take_seat` and `stay`, and `leave` at the end."""
 
@@ -57,8 +62,7 @@ class Meeting:
         self._has_records = has_records
         self._serves_since: float | None = None
         self._servers, self._chroot = parse_connect(connect)
-        suffix = self._chroot.replace("/", "-")
-        self._root, self._old_claim = f"/kraft-node-cluster{suffix}", f"/kraft-node{suffix}"
+        self._root, self._old_claim = root_of(self._chroot), root_of(self._chroot, "/kraft-node")
         self._token = secrets.token_hex(8)
         self._has_left = threading.Event()
         self._is_first = False

@@ -51,6 +51,8 @@ class Broker(msgspec.Struct, frozen=True):
     alone_because: str = ""
     has_records: bool = True
     serves_since: float | None = 0.0
+    for_tools: Address | None = None
+    """The advertised address of a PLAINTEXT listener, for `kafka-topics --zookeeper`."""
 
 
 class Roll(msgspec.Struct, frozen=True):

@@ -19,6 +19,7 @@ from kraft.client.errors import SettingsError
 from kraft.client.events import BROKERS
 from kraft.client.security.options import TokenResult
 from kraft.client.security.tokens import IssuerBusyError, TokenLogin
+from kraft.system.extras import how_to_get
 
 _REGION = r"[a-z]+(?:-[a-z]+)+-\d+"
 _BROKER_NAME = rf"\.kafka(?:-serverless)?\.({_REGION})\.amazonaws\.com\b"
@@ -55,7 +56,7 @@ def iam_login(identity: AwsIdentity, timeout: float) -> TokenLogin:
     if not re.fullmatch(_REGION, identity.region):
         raise SettingsError("AWS_MSK_IAM needs the cluster's region. Set sasl_aws_region, such as eu-west-1.")
     if find_spec("aws_msk_iam_sasl_signer") is None:
-        raise SettingsError("AWS_MSK_IAM needs AWS's signer. Install kraft-node with the extra `msk`.")
+        raise SettingsError(f"AWS_MSK_IAM needs AWS's signer, from the extra `msk`: {how_to_get('msk')}.")
     return TokenLogin(partial(_sign, identity), timeout=timeout)
 
 

@@ -30,6 +30,7 @@ from kraft.server.iceberg.messages import Assign, MessageLink, UseBucket
 from kraft.server.stepping.owned_tasks import OwnedTasks
 from kraft.system import children
 from kraft.system.child_exit import watch_exit
+from kraft.system.extras import how_to_get
 from kraft.system.passed_sockets import ChildConnector
 from logstore.remote.extents import BucketError
 
@@ -65,7 +66,8 @@ class Supervisor:
             began = now()
             try:
                 has_extra = all(map(find_spec, _LIBRARIES))
-                problem = await self._run_child(follows_crash) if has_extra else NO_EXTRA
+                no_extra = f"{NO_EXTRA}: {how_to_get('iceberg')}"
+                problem = await self._run_child(follows_crash) if has_extra else no_extra
             except OSError as error:
                 problem = f"the writer's process fails: {error}"
             follows_crash = problem is not None

@@ -8,6 +8,7 @@ from functools import partial
 from kraft.server.object_store.directory import DirectoryStore
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.threads import in_own_thread
+from kraft.system.extras import how_to_get
 from kraft.system.files import path_in_url
 from logstore.remote.extents import BucketError
 from metadata.configs.store_urls import StoreUrl
@@ -33,5 +34,5 @@ def _open_cloud(url: StoreUrl, settings: Mapping[str, str]) -> ObjectStore:
     try:
         from kraft.server.object_store.cloud import CloudStore
     except ImportError:
-        raise BucketError(f"{url} needs the extra `bucket`: pip install 'kraft-node[bucket]'") from None
+        raise BucketError(f"{url} needs the extra `bucket`: {how_to_get('bucket')}") from None
     return CloudStore(url, settings)

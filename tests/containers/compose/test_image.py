@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from typing import Any
 
 import pytest
@@ -45,7 +46,7 @@ def test_without_arguments_the_host_and_other_containers_reach_the_node(project:
 
 
 def test_the_projects_own_file_becomes_healthy_and_keeps_its_records(project: Project) -> None:
-    text = (CHECKOUT / "deploy/compose.yaml").read_text().replace("localhost/kraft-node", "${IMAGE}")
+    text = (CHECKOUT / "deploy/compose.yaml").read_text().replace("localhost/kraft-node:slim", "${IMAGE}")
     document = yaml.safe_load(text)
     del document["services"]["token"]["build"], document["services"]["token"]["pull_policy"]
     document["services"]["kraft-1"]["healthcheck"]["start_period"] = "10m"  # the nodes share this mapping
@@ -103,10 +104,8 @@ def test_a_volume_of_user_1000_opens_or_the_node_names_that_user(project: Projec
     assert project.in_network("get", "kafka:9092") == NUMBERS
 
 
-def test_the_image_has_the_extras_and_the_programs_of_health_checks(project: Project) -> None:
-    script = (
-        "python -c 'import pyiceberg, duckdb' && for each in curl wget pgrep netstat; do type $each; done"
-    )
+def test_the_image_has_the_programs_of_health_checks(project: Project) -> None:
+    script = "for each in curl wget pgrep netstat; do type $each; done"
     project.engine.run(project.engine.program, "run", "--rm", project.engine.image, "bash", "-ec", script)
 
 
@@ -152,3 +151,65 @@ def test_an_unwritable_volume_stops_the_node(options: str, cause: str, project: 
     line = refusal(project)
     assert line.startswith("error: cannot write to /var/lib/kafka/data: ")
     assert cause in line
+
+
+def test_a_volume_at_the_images_directory_is_not_passed_over(project: Project) -> None:
+    up(
+        project,
+        environment={"KAFKA_NODE_ID": 1, "KAFKA_LOG_DIRS": "/tmp/data"},
+        volumes=["data:/var/lib/kraft"],
+    )
+    assert "Set KAFKA_LOG_DIRS=/var/lib/kraft" in refusal(project)
+
+
+@pytest.mark.parametrize(
+    "service",
+    [
+        {"entrypoint": ["sh", "-c", "/etc/kafka/docker/run"]},
+        {"command": ["sh", "-c", "/etc/kafka/docker/run & wait"]},
+    ],
+)
+def test_a_stop_below_a_shell_needs_no_kill(service: dict[str, Any], project: Project) -> None:
+    up(project, **service, stop_grace_period="2m")
+    project.until_started("kafka")
+    project.compose("stop")
+    assert project.exit_status("kafka") in {0, 128 + signal.SIGTERM}
+
+
+def test_a_client_in_each_network_gets_the_address_there(project: Project) -> None:
+    services = {"kafka": {"image": "${IMAGE}", "networks": ["one", "two"]}}
+    project.write({"services": services, "networks": {"one": {}, "two": {"internal": True}}})
+    project.compose("up", "--detach")
+    project.until_started("kafka")
+    engine = project.engine
+    script = "getent hosts kafka; kafka-broker-api-versions --bootstrap-server kafka:9092"
+    for name in ("one", "two"):
+        run = (engine.program, "run", "--rm", f"--network={project.name}_{name}", engine.image)
+        resolved, advertised, *_ = engine.run(*run, "sh", "-c", script).stdout.splitlines()
+        assert advertised.startswith(f"{resolved.split()[0]}:9092 ")
+
+
+def test_a_single_node_moves_to_another_internal_network(project: Project) -> None:
+    service = {"image": "${IMAGE}", "volumes": ["data:/var/lib/kraft"]}
+    for subnet in ("10.201.0.0/24", "10.202.0.0/24"):
+        network = {"internal": True, "ipam": {"config": [{"subnet": subnet}]}}
+        project.write(
+            {"services": {"kafka": service}, "networks": {"default": network}, "volumes": {"data": {}}}
+        )
+        project.compose("up", "--detach")
+        project.until_started("kafka")
+        project.compose("down")
+
+
+def test_the_console_opens_as_the_guide_says(project: Project) -> None:
+    up(project, ports=["127.0.0.1:9093:9093"], environment={"KRAFT_CONSOLE_ALLOWED_NETWORKS": "0.0.0.0/0"})
+    project.until_started("kafka")
+    assert "<html" in project.engine.run("curl", "--fail", "--location", "http://127.0.0.1:9093/").stdout
+
+
+def test_crowds_do_not_get_a_small_container_killed(project: Project) -> None:
+    up(project, **PORT, mem_limit="128m", memswap_limit="128m")
+    project.until_started("kafka")
+    engine = project.engine
+    done = engine.run(engine.python, engine.source / "tests/containers/compose/crowds.py", "localhost:9092")
+    assert done.stdout.split() == ["500", "10000"]

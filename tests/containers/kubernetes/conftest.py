@@ -18,7 +18,7 @@ def build_old_image(rig: Engine) -> None:
         source = rig.new_folder()
         archive = subprocess.check_output(["git", "archive", OLD_COMMIT], cwd=CHECKOUT)
         subprocess.run(["tar", "-x", "--no-same-owner", "-C", source], input=archive, check=True)
-        rig.build(OLD_IMAGE, source)
+        rig.build(OLD_IMAGE, source, "--build-arg=COMPILED=0")
 
 
 @pytest.fixture(scope="module")

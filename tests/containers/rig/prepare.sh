@@ -5,10 +5,12 @@ set -euo pipefail
 ROOT=$RIG/root SRV=$RIG/srv
 export DEBIAN_FRONTEND=noninteractive
 mkdir -p "$SRV"
+IMAGE_PACKAGES=$(grep -oP 'apt-get install .*recommends \K[a-z0-9 -]+' deploy/Containerfile | xargs -n1 | sort -u)
 
 apt() { chroot "$ROOT" apt-get -y -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"; }
 
 # Debian with podman and containerd. Debian with only Python stands in for the image's base.
+# Like the official base, the stand-in has Python 3.13, and neither a compiler nor bytecode.
 install_system() {
     .ci/install-packages debootstrap
     rm -rf "$ROOT"
@@ -19,14 +21,15 @@ install_system() {
     apt install python3 python3-venv python3-dev netbase
     apt clean
     # A build has no network, so apt finds the image's packages in its cache.
-    apt install --download-only $(sed -n 's/^ *&& apt-get install .*recommends \(.*\) \\$/\1/p' deploy/Containerfile)
-    tar -C "$ROOT" --exclude='./dev/*' --exclude=./usr/share/doc \
+    apt install --download-only $IMAGE_PACKAGES
+    tar -C "$ROOT" --exclude='./dev/*' --exclude=./usr/share/doc --exclude=__pycache__ \
         --exclude=./usr/share/locale --exclude='*/libpython3*.a' --exclude=./etc/hosts --exclude=./etc/resolv.conf \
         -cf "$SRV/base.tar" .
     apt install podman runc netavark aardvark-dns catatonit containerd containernetworking-plugins iptables \
         nftables iproute2 openssl curl procps python3-yaml
     apt clean
     chown -hR 1000000:1000000 "$ROOT" "$SRV/base.tar"
+    echo "$IMAGE_PACKAGES" >"$RIG/installed"
 }
 
 # install_programs FOLDER PROGRAM PACKAGE...: the packages of conda-forge, unless the folder has the program.
@@ -62,7 +65,7 @@ END
             confluent-kafka testcontainers packaging
 }
 
-[[ -e $ROOT/usr/bin/podman && $(stat -c %u "$ROOT/usr/bin/podman") == 1000000 ]] || install_system
+cmp -s - "$RIG/installed" <<<"$IMAGE_PACKAGES" || install_system
 install_programs k8s kubelet kubernetes-{server,node,client}=1.34 etcd docker-compose
 install_programs helm helm kubernetes-helm
 install_programs java java openjdk=17

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from cli.image.container import ContainerNode, StartRequest, read_container
 from cli.image.first_topics import FirstTopic, open_listener, parse_topics
+from cli.image.ignored_variables import ignored_variables
 from cli.image.programs import command_of
 from cli.image.published_port import published_port
 from cli.image.start import monitoring_warnings
@@ -193,6 +194,9 @@ def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Pa
         ("EXTRA_ARGS", "-javaagent:/agent.jar", "/metrics"),
         ("KAFKA_METRIC_REPORTERS", "io.confluent.metrics.reporter.ConfluentMetricsReporter", "/metrics"),
         ("KAFKA_HEAP_OPTS", "-Xmx1g", "no Java heap"),
+        ("KAFKA_OPTS", "-Dfile.encoding=UTF-8", "no Java heap"),
+        ("KAFKA_TOOLS_LOG4J_LOGLEVEL", "ERROR", "no Log4j"),
+        ("KAFKA_LOG4J_ROOT_LOGLEVEL", "loud", "no Log4j"),
     ],
 )
 def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tmp_path: Path) -> None:
@@ -201,6 +205,28 @@ def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tm
     warnings = (*node.warnings, *monitoring_warnings(node, config), *config.warnings)
     (line,) = (each for each in warnings if name in each)
     assert remedy in line
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "is_named"),
+    [
+        ("BROKER_ID_COMMAND", "hostname | cut -d- -f2", True),
+        ("CONFLUENT_METRICS_ENABLE", "true", True),
+        ("CONFLUENT_METRICS_ENABLE", "false", False),
+        ("KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS", "6000", True),
+        ("KAFKA_ZOOKEEPER_CONNECT", "zookeeper:2181", False),
+        ("KAFKA_PORT", "9094", True),
+        ("KAFKA_PORT", "9092", False),
+        ("KAFKA_PORT", "tcp://10.0.0.1:9094", False),
+        ("KAFKA_ADVERTISED_PORT", "19092", True),
+    ],
+)
+def test_a_variable_of_a_start_script_is_obeyed_or_named(
+    name: str, text: str, is_named: bool, tmp_path: Path
+) -> None:
+    network = config_of(tmp_path, SINGLE | {name: text}).network
+    warnings = ignored_variables(SINGLE | {name: text}, network)
+    assert [each.partition(":")[0] for each in warnings] == [name] * is_named
 
 
 @pytest.mark.parametrize(("given", "used"), [(14, 1 << 20), (16384, 1 << 20), (1 << 21, 1 << 21)])

@@ -107,3 +107,25 @@ def test_another_tool_names_the_command_to_use(image: Image) -> None:
         1,
         "error: kafka-transactions is not in this image. Use `kraft transactions`.\n",
     )
+
+
+def test_log4js_level_applies_after_the_warnings_about_the_settings(image: Image) -> None:
+    with image.serving(
+        ENTRY_POINT, variables=single_node()[1] | {"KAFKA_LOG4J_ROOT_LOGLEVEL": "error"}
+    ) as log:
+        assert "ALL RECORDS ARE LOST" in log
+        assert "node.ready" not in log
+        assert "KAFKA_LOG4J_ROOT_LOGLEVEL" not in log
+
+
+@pytest.mark.parametrize(("arguments", "status"), [((), 0), (("sleep", "600"), 143)])
+def test_a_sigterm_during_pythons_start_is_not_lost(
+    arguments: tuple[str, ...], status: int, image: Image
+) -> None:
+    """The signal comes from a module that Python loads before the launcher. Only process 1 could lose it."""
+    as_first_process = ("unshare", "--map-root-user", "--pid", "--kill-child")
+    if image.run(*as_first_process, "true").returncode:
+        pytest.skip("needs namespaces")
+    (image.root / "sitecustomize.py").write_text("import os; os.kill(os.getpid(), 15)")
+    variables = single_node()[1] | {"PYTHONPATH": str(image.root)}
+    assert image.run(*as_first_process, ENTRY_POINT, *arguments, variables=variables).returncode == status

@@ -18,6 +18,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
 from kraft.server.config.network import DEFAULT_NODE_PORT
 from kraft.server.config.sources import from_environment
+from kraft.version import __version__
 from tests.deploy.machine import KRAFT, ROOT, Machine, replaced
 from tests.deploy.probes import OWN, PATIENT, TIMEOUT, until_ready
 from tests.registry.rest_client import Rest
@@ -42,6 +43,10 @@ def test_the_image_sets_no_key_and_no_argument() -> None:
     variables = dict(each.split("=") for verb, rest in steps if verb == "ENV" for each in rest.split())
     assert from_environment(variables) == {}
     assert (dict(steps)["ENTRYPOINT"], dict(steps)["CMD"]) == (f'["{ENTRY_POINT}"]', "[]")
+
+
+def test_the_images_label_has_this_version() -> None:
+    assert f'image.version="{__version__}"' in (ROOT / "deploy/Containerfile").read_text()
 
 
 def test_the_health_check_has_no_blank_at_which_podman_would_split() -> None:

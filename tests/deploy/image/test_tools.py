@@ -224,7 +224,7 @@ def test_checks_fail_without_a_broker() -> None:
 @pytest.mark.parametrize(
     ("line", "command"),
     [
-        ("kafka-topics --list --zookeeper zookeeper:2181", "kraft topics"),
+        ("kafka-acls --list --zookeeper zookeeper:2181", "kraft acls"),
         ("kafka-topics --bootstrap-server a:1 --alter --topic t --delete-config a", "kraft topics"),
         (
             "kafka-console-producer --bootstrap-server a:1 --topic t --property parse.all=true",

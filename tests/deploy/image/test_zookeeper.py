@@ -16,7 +16,9 @@ from pathlib import Path
 import pytest
 
 from cli.image.zookeeper.forming import SEAT_FILE
+from cli.image.zookeeper.session import Session
 from kraft.launch.children import reserve_port
+from kraft.server.config import Address
 from kraft.server.config.values import PUBLIC_SECRET
 from kraft.server.transport.client.client import Peer
 from tests.containers.compose.zookeeper_stand_in import StandIn
@@ -139,7 +141,7 @@ def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder
             image.serving(ENTRY_POINT, variables=each) for image, each in zip(images, files, strict=True)
         ]
         list(threads.map(running.enter_context, starts[1:]))
-        assert "orders" in images[0].run("kafka-topics", "--list", "--bootstrap-server", last).stdout
+        assert "orders" in images[0].run("kafka-topics", "--list", f"--zookeeper=127.0.0.1:{port}").stdout
 
 
 def test_a_cluster_with_records_displaces_an_empty_one(tmp_path: Path) -> None:
@@ -215,6 +217,16 @@ def test_only_callers_of_zookeeper_pass_for_nodes_beside_an_open_listener(image:
         assert not asyncio.run(is_admitted(PUBLIC_SECRET.reveal(), seat["cluster_id"]))
         assert asyncio.run(is_admitted(seat["origin"].encode(), seat["cluster_id"]))
     assert seat["origin"] not in log
+
+
+def test_a_session_closes_beside_a_zookeeper_that_hangs() -> None:
+    with StandIn(("127.0.0.1", 0)) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        session = Session(Address(*server.server_address), timeout_ms=86_400_000)
+        with server.lock:
+            closing = threading.Thread(target=session.close, daemon=True)
+            closing.start()
+            eventually(closing.is_alive, lambda is_alive: not is_alive)
 
 
 def test_a_node_stops_when_a_late_zookeeper_has_brokers_of_kafka(image: Image) -> None:

@@ -18,6 +18,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.system.extras import how_to_get
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -46,7 +47,7 @@ class QueryResult(NamedTuple):
 def require_libraries() -> None:
     """Raise OperationError without the extra `iceberg`."""
     if not all(map(find_spec, _LIBRARIES)):
-        raise OperationError(FailureKind.UNSUPPORTED, NO_EXTRA)
+        raise OperationError(FailureKind.UNSUPPORTED, f"{NO_EXTRA}: {how_to_get('iceberg')}")
 
 
 async def run_query(
