@@ -41,6 +41,8 @@ ip link add lan address 02:00:00:00:00:01 type bridge
 ip addr add 10.77.0.1/24 dev lan
 ip link set lan up
 echo 1 >/proc/sys/net/ipv4/ip_forward
+# The tests' files publish ports up to 49092, which no client may take meanwhile.
+echo '50000 65000' >/proc/sys/net/ipv4/ip_local_port_range
 mkdir -p /srv/log
 python3 /srv/rig/name_server.py >/srv/log/dns 2>&1 &
 touch /srv/booted
