@@ -321,7 +321,12 @@ def test_a_stop_at_any_operation_raises_no_alarm(
             log.truncate_to(log.torn_at)
         verify_all(log, do_all)
         assert not log.integrity.is_suspect, operations
-        assert loses_power or log.recovered is None, operations
+        # A kill between a segment's first batch and its entry leaves a batch that looks damaged. Its append
+        # has not returned, and recovery sets only that batch aside.
+        is_only_unfinished = log.recovered is None or (
+            keeps_entries and change == "roll" and log.recovered.offset == replica.log.end_offset
+        )
+        assert loses_power or is_only_unfinished, operations
         if is_done:
             break
     assert operations > 5
