@@ -115,7 +115,8 @@ class ReadableNames:
         if not has_fields(member) and not is_typeddict(member):
             return {}
         if member not in self._types:
-            self._types[member] = types = {}
+            types: dict[str, Any] = {}
+            self._types[member] = types
             if member in self._names:
                 for name, field in member.model_fields.items():
                     types |= dict.fromkeys(read_names(member, name), field.annotation)
