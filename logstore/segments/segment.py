@@ -594,6 +594,9 @@ class Segment:
             if not at_least_one or found is None or found[1].next_offset > up_to:
                 return EMPTY_SLICE
             end, next_offset = start + found[1].size, found[1].next_offset
+        for damage in self.damage:  # the scans pass over damage, and a slice must not
+            if start <= damage.position < end:
+                end, next_offset = damage.position, damage.start
         self.note_resume(next_offset, end)
         return LogSlice(self.file, start, end - start, next_offset)
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kafkawire.records import build_batch
 from logstore.disk.storage import StorageFullError
 from logstore.log import Log
+from logstore.segments.damage import Damage
 from logstore.segments.entries import SLOT
 from logstore.steps import run
 from tests.rotten_logs import DIRECTORY, NOW_MS, WITH_ENTRIES, Replica, readable, repair_all, verify_all
@@ -53,6 +54,15 @@ def test_any_field_of_a_batch_costs_only_that_batch(batch, byte):
     assert (damage_in(log), log.end_offset, log.is_barred) == ([(batch, batch + 1)], 10, False)
     assert set(readable(log)) == set(range(10)) - {batch}
     put(log, 1)
+
+
+@pytest.mark.parametrize("up_to", [4, 10])
+def test_a_read_ends_before_damage_that_only_the_medium_has(up_to):
+    """The cached batch passes each verification, but may lie behind the last stable offset."""
+    log = verified(stopped(500), recovery_point=500, clean=True)
+    log.integrity.note_damage(log.view.segments[0], Damage(4, 5, 4 * SIZE, 5 * SIZE))
+    found = log.read(0, 1 << 20, up_to=up_to)
+    assert (found.size, found.next_offset) == (4 * SIZE, 4)
 
 
 def test_an_intact_batch_of_another_log_is_damage():
