@@ -6,7 +6,9 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
+from kafkawire.records import BatchHeader
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
+from kraft.server.broker.disks.partition_metadata import read_topic_id
 from kraft.server.joining.membership import read_membership
 from kraft.server.quorum.commands import decode_batch
 from kraft.server.quorum.config import MIB
@@ -16,6 +18,8 @@ from logstore.checkpoints import read_offsets
 from logstore.compaction.purges import stored_purge
 from logstore.disk.storage import LocalStorage
 from logstore.manifest import MANIFEST, read_manifest
+from logstore.segments.entries import Entries
+from logstore.segments.segment_files import SegmentFiles
 from metadata.controller.partitions.former_isr import LOST
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
@@ -41,6 +45,16 @@ def describe(directory: Path) -> dict[str, Any]:
         "broker's leader epochs end": memory.leader_epochs_end,
         "strays": strays(directory),
     }
+
+
+def headers_in_entries(segment: Path) -> list[BatchHeader]:
+    """The headers in the valid entries beside a segment, which format 17 has added."""
+    storage, log = LocalStorage(), segment.parent
+    topic_id = read_topic_id(storage, str(log))
+    assert topic_id is not None
+    identity = topic_id.bytes + log.name.rpartition("-")[2].encode()
+    entries = Entries(SegmentFiles(storage, str(log), identity), int(segment.stem))
+    return [each.header for each in entries.saved_from(0, 500)]
 
 
 def describe_format_3(directory: Path) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from kafkawire.compression import Compression
 from kafkawire.records import BatchHeader, headers
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
+from metadata.levels import Level
 from tests.formats import sample_cluster, secured_sample, stored_state
 from tests.own_nodes import OwnNodes
 
@@ -41,6 +42,18 @@ def test_a_sample_has_every_codec_and_kind_of_file(tmp_path: Path) -> None:
     assert batches("controller-101/__cluster_metadata-0")
     for pattern in ("*/*/*.txnindex", "*/*/*.checkpoint", "*/*/quorum-state", "*/meta.properties"):
         assert any(path.stat().st_size for path in tmp_path.glob(pattern)), pattern
+
+
+def test_the_entries_of_a_sample_are_valid(tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    """A node passes over invalid entries, so no other test would notice a change of their layout."""
+    has_entries = int(request.node.callspec.id.removeprefix("format-")) >= Level.DAMAGED_RANGES
+    segments = [
+        path for name in ("codecs", "compacted") for path in tmp_path.glob(f"broker-1/{name}-*/*.log")
+    ]
+    assert any(path.with_suffix(".entries").exists() for path in segments) == has_entries
+    if has_entries:
+        for path in segments:
+            assert stored_state.headers_in_entries(path) == [each for _, each in headers(path.read_bytes())]
 
 
 async def test_a_released_format_opens_whole(tmp_path: Path) -> None:

@@ -374,3 +374,8 @@ def test_a_leader_that_cannot_lead_is_named():
     for others in (INTACT, SHORT):
         (barred,), (leading,) = (apply_rules(damage(each, others, others)) for each in (BARRED, DAMAGED))
         assert ["keeps broker 1 from leading" in each.summary for each in (barred, leading)] == [True, False]
+
+
+def test_a_broker_that_a_repair_may_wait_for_is_named():
+    (waiting,), (answered,) = apply_rules(damage(BARRED, SHORT)), apply_rules(damage(BARRED, SHORT, INTACT))
+    assert ["Broker 3 did not answer" in each.summary for each in (waiting, answered)] == [True, False]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
+from kraft.admin.operations.cluster.diagnosis import named_brokers
 from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered, topic_flags
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.damage import PartitionDamage
@@ -32,6 +33,8 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
         )
         leaders = [each for each in barred_leaders if (each[0], each[1]) not in lost]
         summary = f"{counted(len(subjects), 'replica')} with damaged records.{_unavailable(leaders)}"
+        if silent := {broker for each in evidence.damage for broker in each.unanswered}:
+            summary += f" {named_brokers(silent).capitalize()} did not answer, and may have intact copies."
         advice = (
             "Brokers repair a replica from the other replicas, or copy it again in full. If this persists, "
             "start the brokers of the other replicas. A new copy also needs min.insync.replicas others in "
@@ -87,7 +90,7 @@ def _preview(damage: PartitionDamage) -> str:
 
 
 def truncated_records(evidence: Evidence) -> Iterator[Finding]:
-    """Finds the copies of committed records that replicas had to truncate to follow their leader.
+    """Finds the copies of committed records that replicas had to cut, to follow a leader or after a crash.
 
     The copy of a truncation that an operator has ordered is an ordinary stray log.
     """
@@ -98,7 +101,8 @@ def truncated_records(evidence: Evidence) -> Iterator[Finding]:
         partitions = counted(len({(copy.topic, copy.partition) for _, copy in copies}), "partition")
         is_mirrored = evidence.mirrored_topics.intersection(copy.topic for _, copy in copies)
         followed = "a new leader or a mirror's source" if is_mirrored else "the new leader"
-        summary = f"{partitions} lost records that may have been committed: {followed} lacked them."
+        causes = f"{followed} lacked them, or they lay behind a torn write"
+        summary = f"{partitions} lost records that may have been committed: {causes}."
         subjects = tuple(f"broker {broker} {copy.path} ({format_size(copy.size)})" for broker, copy in copies)
         advice = (
             "Each directory has a segment with the truncated records, and log.records_cut in the broker's "
