@@ -434,8 +434,10 @@ class LogContent:
         entries = self.segments.active.entries
         if entries.unsaved:
             may_create_file = entries.may_lack_file
-            with contextlib.suppress(StorageFullError):
+            try:  # noqa: SIM105 - compiled code must not yield inside `with`
                 yield from self.changes.in_thread(self._entries_writer(), is_small_append=True)
+            except StorageFullError:
+                pass
             self.durability.note_written(entries.path)  # a sync may have come between
             self.durability.names_changed |= may_create_file
 

@@ -138,7 +138,7 @@ class Settings:
         self._broker = BrokerConfiguration(broker_id, static)
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        values = image.configs.topic(topic)
+        values, of_level = image.configs.topic(topic), self._broker.log_config(image, topic)
         return LogConfig(
             flush_messages=int(values.get("flush.messages", 2**63 - 1)),
             flush_ms=int(values.get("flush.ms", 2**63 - 1)),
@@ -146,7 +146,8 @@ class Settings:
             cleanup_policy=values.get("cleanup.policy", "delete"),
             delete_retention_ms=int(values.get("delete.retention.ms", 86_400_000)),
             segment_bytes=int(values.get("segment.bytes", 1 << 30)),
-            keeps_manifest=self._broker.log_config(image, topic).keeps_manifest,
+            keeps_manifest=of_level.keeps_manifest,
+            keeps_entries=of_level.keeps_entries,
         )
 
     def replication_settings(self, image: MetadataImage, topic: str, index: int) -> ReplicationSettings:

@@ -302,6 +302,7 @@ def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
     log._content.segments.active.file.truncate(0)
     log._content.segments.active.file.write_at(0, kept)
     log.sync()
+    bench.brokers[LEADER].host.storage.remove(log._content.segments.active.entries.path)
     for _ in range(2):  # raises the leader epoch past 2
         bench.fence(FOLLOWER)
         bench.restart(LEADER, clean=True)

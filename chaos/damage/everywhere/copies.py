@@ -15,6 +15,8 @@ from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.disk.files import ENTRIES, LOG
 
 DIRECTORY = log_directory(TOPIC, 0)
+_EPOCH_AT = 12
+"""The position of the leader epoch in a batch."""
 
 
 class Copy(NamedTuple):
@@ -42,6 +44,23 @@ class DiskBefore:
         self._files = {each: storage.content(each) for each in log_files(storage)}
         stored = read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}
         self.recovery_point = max(synced, stored.get((TOPIC, 0), 0))
+
+    def undo_raised_last_epoch(self) -> None:
+        """Undo a harm that has raised the last batch's leader epoch, if its entries are not complete either.
+
+        Nothing tells such a batch from the first batch of a new epoch, so the histories leave this fault out.
+        """
+        storage = self._storage
+        segments = [path for path, content in self._files.items() if path.endswith(LOG) and content]
+        if not segments or not storage.exists(path := max(segments)):
+            return
+        entries, before, after = path.removesuffix(LOG) + ENTRIES, self._files[path], storage.on_medium(path)
+        if storage.exists(entries) and storage.on_medium(entries) == self._files.get(entries):
+            return
+        *_, (start, _) = whole_batches(before)
+        epoch = slice(start + _EPOCH_AT, start + _EPOCH_AT + 4)
+        if after[epoch] > before[epoch] and after[epoch.stop :] == before[epoch.stop :]:
+            storage.overwrite(path, after[: epoch.start] + before[epoch.start :])
 
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""

@@ -327,6 +327,7 @@ class EverywhereHistory(ScriptedCluster):
             self._count(f"a broker is {states[broker]}")
             for number in range(self._rng.randint(1, conditions.most_harms)):
                 self._harm(broker, f"harm#{broker}{number}")
+            before[broker].undo_raised_last_epoch()
         replicas = [each.compare() for each in before.values()]
         judge = self._judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
         for broker, (copies, recovery_point, _) in zip(self._brokers, replicas, strict=True):
@@ -483,6 +484,8 @@ class EverywhereHistory(ScriptedCluster):
                 yield f"broker {broker} is out of sync: {replica!r}"
             elif replica.log.integrity.ranges:
                 yield f"broker {broker} is damaged: {replica.log.integrity.ranges}"
+            elif not all(self._storage(broker).exists(each.file.path) for each in replica.log.view.segments):
+                yield f"broker {broker} has a segment without a file"
             elif replica.high_watermark != leader.log.end_offset:
                 yield f"broker {broker} has {replica!r}, and the leader {leader!r}"
             elif any(

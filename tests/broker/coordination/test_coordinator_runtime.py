@@ -336,7 +336,8 @@ async def test_a_load_waits_for_the_repair_of_a_corrupt_segment(scene: Scene) ->
         loading = await error_of(scene.runtime.observe(0, value(b"a")))
         assert loading is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         scene.replica.storage.flip_bit(path, 8 * 70)
-        log.integrity.damaged.clear()
+        log.view.segments[0].damage.clear()
+        log.integrity.refresh()
         await scene.followed.wait_for(("loaded", 2))
         assert await scene.runtime.observe(0, value(b"a")) == 3
 

@@ -50,6 +50,7 @@ class Queue:
 
     def sync(self) -> None:
         log = self.replica.log
+        log.prepare_periodic_sync()
         for part in log.files_to_sync():
             part.sync()
         log.synced_to(log.end_offset)
