@@ -234,7 +234,7 @@ LOG_MANAGER: Final = (
         "log.flush.offset.checkpoint.interval.ms",
         _INT,
         60_000,
-        "Interval between checkpoints of the recovery points.",
+        "Interval between syncs of all written logs, and checkpoints of their recovery points.",
         _NATURAL,
     ),
     broker_setting(
@@ -305,7 +305,7 @@ LOG_MANAGER: Final = (
         "log.scrub.interval.ms",
         _LONG,
         604_800_000,
-        "Ours. Interval between verifications of all stored checksums. The first runs at start-up.",
+        "Ours. Interval between verifications of all batches on the disk. The first runs at start-up.",
         _POSITIVE,
     ),
     broker_setting(
