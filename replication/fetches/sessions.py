@@ -234,11 +234,12 @@ class ReplicaSession:
             repeats_last_reply = known.in_flight and asked.offset == known.offset
             if repeats_streamed or repeats_last_reply:
                 partition.log.integrity.end_freshness()
+            # A stream's follower ignores the replies in flight. Any other may have ignored the last reply.
+            if self._is_stream or asked.offset == known.offset:
+                known.sent_high_watermark = known.sent_log_start = -1
             known.offset = asked.offset
             known.in_flight = False
             progress.sent_offset = -1
-            if self._is_stream:  # the follower ignores the replies in flight
-                known.sent_high_watermark = known.sent_log_start = -1
         if asked.log_start != progress.log_start:
             record_log_start(partition, self.replica_id, asked.log_start)
         if 0 <= asked.log_start < known.sent_log_start:

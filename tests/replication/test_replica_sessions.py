@@ -92,6 +92,21 @@ def test_a_high_watermark_is_sent_again_in_a_new_leader_epoch(many: Any) -> None
     assert follower.high_watermark == 1
 
 
+def test_a_high_watermark_is_sent_again_if_the_follower_has_ignored_it(many: Any) -> None:
+    """A follower ignores replies while its log is busy, and then asks for the same offset."""
+    many.produce(1, index=3)
+    many.fetch(2, 1)
+    ignored = many.ask(2, 1)
+    fetcher, follower = many.brokers[2].replicas.fetchers[1], many.partition(2, 3)
+    fetcher._give_up(follower.key)
+    many.deliver(2, 1, ignored)
+    assert follower.high_watermark == 0
+    fetcher.follow(follower)
+    many.fetch(2, 1)
+    assert follower.high_watermark == 1
+    assert in_reply(many.fetch(2, 1)) == []
+
+
 def test_an_old_follower_is_sent_nothing_more_until_it_has_answered(many: Any) -> None:
     many.before_0_5 = True
     many.fetch(2, 1)
