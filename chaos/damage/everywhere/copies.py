@@ -15,8 +15,8 @@ from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.disk.files import ENTRIES, LOG
 
 DIRECTORY = log_directory(TOPIC, 0)
-_EPOCH_AT = 12
-"""The position of the leader epoch in a batch."""
+_BASE_OFFSET, _EPOCH = slice(0, 8), slice(12, 16)
+"""The bytes of two fields of a batch that Kafka's checksum omits."""
 
 
 class Copy(NamedTuple):
@@ -45,22 +45,31 @@ class DiskBefore:
         stored = read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}
         self.recovery_point = max(synced, stored.get((TOPIC, 0), 0))
 
-    def undo_raised_last_epoch(self) -> None:
-        """Undo a harm that has raised the last batch's leader epoch, if its entries are not complete either.
+    def undo_rise_at_end(self, *, compacts: bool) -> None:
+        """Undo a harm that has raised the epoch of the last readable batch, if its entries are harmed too.
 
         Nothing tells such a batch from the first batch of a new epoch, so the histories leave this fault out.
+        In a compacted log the same holds for a raised base offset, which looks like a gap.
         """
-        storage = self._storage
-        segments = [path for path, content in self._files.items() if path.endswith(LOG) and content]
-        if not segments or not storage.exists(path := max(segments)):
+        storage, readable = self._storage, []
+        for path, before in sorted(self._files.items()):
+            if path.endswith(LOG) and storage.exists(path):
+                after = storage.on_medium(path)
+                for start, header in whole_batches(before):
+                    if after.startswith(
+                        before[start + _EPOCH.stop : start + header.size], start + _EPOCH.stop
+                    ):
+                        readable.append((path, start))
+        if not readable:
             return
+        path, start = readable[-1]
         entries, before, after = path.removesuffix(LOG) + ENTRIES, self._files[path], storage.on_medium(path)
         if storage.exists(entries) and storage.on_medium(entries) == self._files.get(entries):
             return
-        *_, (start, _) = whole_batches(before)
-        epoch = slice(start + _EPOCH_AT, start + _EPOCH_AT + 4)
-        if after[epoch] > before[epoch] and after[epoch.stop :] == before[epoch.stop :]:
-            storage.overwrite(path, after[: epoch.start] + before[epoch.start :])
+        fields = (_BASE_OFFSET, _EPOCH) if compacts else (_EPOCH,)
+        if any(after[start:][field] > before[start:][field] for field in fields):
+            end = start + _EPOCH.stop
+            storage.overwrite(path, after[:start] + before[start:end] + after[end:])
 
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""

@@ -327,7 +327,7 @@ class EverywhereHistory(ScriptedCluster):
             self._count(f"a broker is {states[broker]}")
             for number in range(self._rng.randint(1, conditions.most_harms)):
                 self._harm(broker, f"harm#{broker}{number}")
-            before[broker].undo_raised_last_epoch()
+            before[broker].undo_rise_at_end(compacts=conditions.compacts)
         replicas = [each.compare() for each in before.values()]
         judge = self._judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
         for broker, (copies, recovery_point, _) in zip(self._brokers, replicas, strict=True):
