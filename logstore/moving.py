@@ -46,6 +46,7 @@ class _Copied(msgspec.Struct):
     size: int = 0
     entries_size: int = 0
     is_synced: bool = False
+    """Whether the copy is durable, and the segment had no unsaved entries."""
     small_files_version: tuple[int, ...] | None = None
     """The `_small_files_version` when the small files of the closed segment were copied."""
 
@@ -181,13 +182,14 @@ class LogCopy:
                     raise ShortSegmentError(f"{segment.file.path} is shorter than {end} bytes")
             if durable:
                 yield from in_thread(target.sync)
+        has_unsaved_entries = bool(segment.entries.unsaved)
         if self._content.config.keeps_entries and self._is_current(copied):
             source, path = segment.path(ENTRIES), path_of(self.directory, segment.base_offset, ENTRIES)
             copy = partial(_copy_entries, self._storage, source, path, copied.entries_size, durable=durable)
             copied.entries_size = yield from in_thread(copy)
             if not durable:
                 self._content.durability.note_written(source)
-        copied.is_synced = durable
+        copied.is_synced = durable and not has_unsaved_entries
 
     def _copy_small_files(self, *, durable: bool) -> LogSteps[None]:
         content, version = self._content, self._small_files_version()

@@ -120,7 +120,7 @@ class LogView:
     @property
     def has_failed_reads(self) -> bool:
         """Whether a failed read has passed as damage. Such bytes may be intact, and readable again later."""
-        return self._content.segments.files.has_failed_reads
+        return self._content.segments.files.failed_reads > 0
 
     # Batches. Call these methods within an attempt of `loads`. They raise StorageError.
 

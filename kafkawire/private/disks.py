@@ -43,11 +43,15 @@ class ReplicaName(msgspec.Struct, frozen=True):
 
 
 class DamagedRange(msgspec.Struct, frozen=True):
-    """The offsets from `start` and before `end`. Unless it `is_located`, the range is only a first hint."""
+    """The offsets from `start` and before `end`. Unless it `is_located`, the range is only a first hint.
+
+    A range `is_refused` if all other replicas have answered its last repair, and none had a copy that fits.
+    """
 
     start: int
     end: int
     is_located: bool = True
+    is_refused: bool = False
 
 
 class ReplicaDamage(msgspec.Struct, frozen=True):

@@ -197,6 +197,8 @@ class _Repair:
             )
             earlier = content.segments.all[: content.segments.holding(segment.base_offset)]
             self._states = yield from replay.derive(earlier, segment.base_offset)
+        files, known = content.segments.files, tuple(segment.damage)
+        failed_reads = files.failed_reads
         with self._new_segment() as new:
             is_doubtful = False
             for found in walk(segment, self._facts, Source.CACHE, chunk=self._chunk):
@@ -210,7 +212,9 @@ class _Repair:
                     else:
                         yield from self._keep(new, found)
             is_fruitless = self._damage and not self._has_mended
-            if is_fruitless and not any(each.start == each.end for each in segment.damage):
+            needs_file = any(each.start == each.end for each in segment.damage)
+            may_drop_intact = files.failed_reads > failed_reads and not self._is_shown_to_operator(known)
+            if (is_fruitless and not needs_file) or (self._damage and may_drop_intact):
                 segment.damage = [each for each in segment.damage if each.is_located]
                 segment.file.report_damage()
                 self._integrity.refresh()
@@ -221,6 +225,17 @@ class _Repair:
             new.aborted.is_lost = segment.aborted.is_lost and self._states.incomplete
             yield from self._swap(new)
         return True
+
+    def _is_shown_to_operator(self, known: tuple[Damage, ...]) -> bool:
+        """Whether this is a discard that leaves only damage which was `known` at its preview.
+
+        The new segment has no bytes of the damage that remains. After a failed read, those bytes may be the
+        last intact copy, so the old segment stays. Only a discard goes on, or of two unreadable ranges
+        neither could ever be given up.
+        """
+        return bool(self._given_up) and all(
+            any(old.start <= left.start and left.end <= old.end for old in known) for left in self._damage
+        )
 
     def _can_mend(self, segment: Segment) -> RepairSteps[bool]:
         """Whether a new segment would have less damage. Finding that out is cheaper than a copy."""
@@ -278,7 +293,7 @@ class _Repair:
                 return False
             is_whole = header.record_count == header.last_offset_delta + 1
             if isinstance(found, Batch) and found.has_entry:  # an erasure or an operator may have emptied it
-                return not content.is_compacted and not is_whole
+                return not content.is_compacted and (is_first or not is_whole)
             return not content.is_compacted or (is_whole and offset >= content.compacted_to)
 
         while self._copies and read_header(self._copies[0]).next_offset <= offset:

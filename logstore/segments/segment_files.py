@@ -263,7 +263,7 @@ class SegmentFile:
     def _failed_read(self, error: StorageError) -> bytes:
         if not self._files.tolerates(error):
             raise error
-        self._files.has_failed_reads = True
+        self._files.failed_reads += 1
         self.report_damage()
         return b""
 
@@ -437,7 +437,7 @@ class SegmentFiles:
         "_unsynced",
         "call_scrubber",
         "directory",
-        "has_failed_reads",
+        "failed_reads",
         "identity",
         "is_repairable",
         "is_retired",
@@ -462,7 +462,7 @@ class SegmentFiles:
         """Whether the paths may belong to another log by now."""
         self.is_repairable = False
         """Whether a missing file or a failed read counts as damage, instead of raising StorageError."""
-        self.has_failed_reads = False
+        self.failed_reads = 0
         """Whether a failed read has passed as damage. Such bytes may be intact, and readable again later."""
         self.must_read = False
         """See `insisting_on_reads`."""

@@ -141,7 +141,7 @@ def test_a_failed_load_is_damage_only_near_the_bad_sector(monkeypatch: pytest.Mo
     cold = ColdLog(monkeypatch, 1.0)
     cold.bad_position = 50 * BATCH
     assert 40 <= cold.read_all(1)[1] <= 50
-    assert (cold.log._content.segments.files.has_failed_reads, cold.waits) == (True, 0)
+    assert (cold.log.view.has_failed_reads, cold.waits) == (True, 0)
 
 
 def test_a_truncation_voids_the_loads_before_it(monkeypatch: pytest.MonkeyPatch) -> None:

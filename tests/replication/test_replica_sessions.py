@@ -94,6 +94,7 @@ def test_a_high_watermark_is_sent_again_in_a_new_leader_epoch(many: Any) -> None
 
 def test_a_high_watermark_is_sent_again_if_the_follower_has_ignored_it(many: Any) -> None:
     """A follower ignores replies while its log is busy, and then asks for the same offset."""
+    many.before_0_5 = True  # without a stream
     many.produce(1, index=3)
     many.fetch(2, 1)
     ignored = many.ask(2, 1)

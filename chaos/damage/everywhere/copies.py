@@ -17,6 +17,7 @@ from logstore.disk.files import ENTRIES, LOG
 DIRECTORY = log_directory(TOPIC, 0)
 _BASE_OFFSET, _EPOCH = slice(0, 8), slice(12, 16)
 """The bytes of two fields of a batch that Kafka's checksum omits."""
+_MAGIC_END = 17
 
 
 class Copy(NamedTuple):
@@ -71,6 +72,15 @@ class DiskBefore:
             end = start + _EPOCH.stop
             storage.overwrite(path, after[:start] + before[start:end] + after[end:])
 
+    def has_lost_its_end_unseen(self) -> bool:
+        """Whether the last segment has lost whole, unsynced batches at its end, which no recovery notices."""
+        path = max(
+            (each for each, content in self._files.items() if each.endswith(LOG) and content), default=""
+        )
+        size = len(self._storage.content(path)) if self._storage.exists(path) else 0
+        batches = whole_batches(self._files.get(path, b""))
+        return any(start == size and header.base_offset >= self.recovery_point for start, header in batches)
+
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""
         storage, copies, keeps_entries = self._storage, [], True
@@ -78,10 +88,34 @@ class DiskBefore:
             after = storage.on_medium(path) if storage.exists(path) else b""
             if path.endswith(ENTRIES) and after != before:
                 keeps_entries = False
-            for start, header in whole_batches(before) if path.endswith(LOG) else ():
-                data = before[start : start + header.size]
-                copies.append(Copy(header, data, after.startswith(data, start)))
+            if path.endswith(LOG):
+                copies += _copies_in(before, after, _entries_beside(storage, path))
         return ReplicaCopies(copies, self.recovery_point, keeps_entries)
+
+
+def _copies_in(before: bytes, after: bytes, entries: bytes) -> Iterator[Copy]:
+    """The batches of a segment.
+
+    Behind a hole, only a search finds a batch without an entry. The search needs a header behind that batch,
+    and passes over the batch if a misplaced page has put a later batch before it.
+    """
+    batches = [
+        (start, header, before[start : start + header.size]) for start, header in whole_batches(before)
+    ]
+    is_led_to = True
+    for number, (start, header, data) in enumerate(batches):
+        end, has_entry = start + header.size, data[:BATCH_OVERHEAD] in entries
+        is_followed = end == len(after) or after[end:][:_MAGIC_END][-1:] == before[end:][:_MAGIC_END][-1:]
+        is_overtaken = any(later in after[:start] for _, _, later in batches[number + 1 :])
+        is_found = has_entry or ((is_led_to or is_followed) and not is_overtaken)
+        is_intact = is_found and after.startswith(data, start)
+        yield Copy(header, data, is_intact)
+        is_led_to = is_intact or has_entry
+
+
+def _entries_beside(storage: RottingStorage, segment: str) -> bytes:
+    path = segment.removesuffix(LOG) + ENTRIES
+    return storage.on_medium(path) if storage.exists(path) else b""
 
 
 def log_files(storage: RottingStorage, directory: str = DIRECTORY) -> list[str]:
@@ -91,8 +125,7 @@ def log_files(storage: RottingStorage, directory: str = DIRECTORY) -> list[str]:
 
 def has_all_entries(storage: RottingStorage, segment: str) -> bool:
     """Whether the file beside a segment has the header of each of the segment's batches."""
-    path, content = segment.removesuffix(LOG) + ENTRIES, storage.content(segment)
-    entries = storage.on_medium(path) if storage.exists(path) else b""
+    content, entries = storage.content(segment), _entries_beside(storage, segment)
     return all(content[start : start + BATCH_OVERHEAD] in entries for start, _ in whole_batches(content))
 
 

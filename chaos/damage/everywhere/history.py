@@ -38,7 +38,12 @@ from chaos.damage.files import REMOVE
 from chaos.damage.scripted import STOP_TIME, TIMEOUT, ScriptedCluster
 from chaos.judge.anomalies import Judgement, check
 from kafkawire.errors import KafkaError
+from kafkawire.private.disks import ReplicaDamage, ReplicaName
 from kafkawire.records import headers
+from kraft.admin.operations.topics.damage import compare_replicas
+from kraft.client.cluster import Partition
+from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.handlers.cluster.damage_calls import damage_of_replica
 from logstore.appends import LogAppendInfo, QueuedAppend
 from logstore.checkpoints import HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS
 from logstore.disk.files import ENTRIES, LEFTOVERS, LOG
@@ -56,6 +61,8 @@ ELECTION_WAIT = 20.0
 """The value of `unclean.recovery.timeout.ms`, in seconds. All brokers start within less."""
 PAUSES = (0.0, 0.0, 0.5, 3.0, 7.0)
 """Seconds between two starts."""
+SHORT_PAUSES = (0.0, 0.0, 0.5, 1.5)
+"""An election waits only 5 seconds for further replicas if the log of the first replica looks whole."""
 FRESH = 2.5
 """Seconds for which a broker serves a new batch without verifying it."""
 BUSY_TIME = 15.0
@@ -96,6 +103,7 @@ class EverywhereHistory(ScriptedCluster):
         """The batch that a busy client has appended, and that awaits its commit."""
         self._has_written = False
         self._writes_end = 0.0
+        self._pauses: tuple[float, ...] = PAUSES
         self._synced: dict[int, int] = {}
         """By broker, the end of the batches that are older than a periodic round."""
         self._segment_harms: dict[tuple[int, str], set[str]] = {}
@@ -328,6 +336,8 @@ class EverywhereHistory(ScriptedCluster):
             for number in range(self._rng.randint(1, conditions.most_harms)):
                 self._harm(broker, f"harm#{broker}{number}")
             before[broker].undo_rise_at_end(compacts=conditions.compacts)
+        if any(each.has_lost_its_end_unseen() for each in before.values()):
+            self._pauses = SHORT_PAUSES
         replicas = [each.compare() for each in before.values()]
         judge = self._judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
         for broker, (copies, recovery_point, _) in zip(self._brokers, replicas, strict=True):
@@ -386,7 +396,7 @@ class EverywhereHistory(ScriptedCluster):
         self._writes_end = self.simulator.now + BUSY_TIME
         for broker in stopped:
             self._start(broker)
-            self._pass(self._rng.choice(PAUSES))
+            self._pass(self._rng.choice(self._pauses))
 
     def _pass(self, seconds: float) -> None:
         """Let time pass, with the clients' work if the history is busy."""
@@ -428,24 +438,38 @@ class EverywhereHistory(ScriptedCluster):
             self._pass(1.0 if waited < PATIENCE else 4.0)
 
     def _give_up(self) -> None:
-        """Give up a range of the elected replica, or else of another replica, if no replica has a copy."""
-        for broker in sorted(self._brokers, key=lambda each: each != self._partition.leader):
-            replica, process = self._replica_on(broker), self._machines[broker].process
-            if replica is None or process is None or process.broker is None:
-                continue
-            for damaged in replica.log.integrity.ranges:
-                if self._judge.may_give_up(damaged.start, damaged.end):
-                    self.trace.note("give up", broker, damaged.start, damaged.end)
-                    self._count("ranges given up")
-                    offsets = range(damaged.start, damaged.end)
-                    with self._inside(broker):
-                        task = process.loop.create_task(
-                            process.broker.context.scrubber.give_up(replica, offsets)
-                        )
-                    self._await("an operator's command does not end", TIMEOUT, task.done)
-                    with contextlib.suppress(KafkaError):  # the operator tries again
-                        task.result()
-                    return
+        """Give up the first range that `kraft topics discard-damaged` offers. The judge must agree."""
+        name, answers = ReplicaName(TOPIC, bytes(16), 0), dict[int, ReplicaDamage]()
+        for broker in self._brokers:
+            if (replica := self._replica_on(broker)) is None:
+                return
+            answers[broker] = damage_of_replica(self._broker_context(broker), name, replica)
+        state = self._partition
+        partition = Partition(
+            0, state.leader, state.leader_epoch, tuple(state.replicas), tuple(state.isr), ()
+        )
+        for lost in compare_replicas(TOPIC, partition, answers).lost[:1]:
+            offsets, replica = range(lost.start_offset, lost.end_offset), self._replica_on(lost.broker)
+            if not self._judge.may_give_up(offsets.start, offsets.stop):
+                raise ViolationError(f"a discard is offered for {offsets}, which has an intact copy")
+            self.trace.note("give up", lost.broker, offsets.start, offsets.stop)
+            self._count("ranges given up")
+            process = self._machines[lost.broker].process
+            assert replica is not None
+            assert process is not None
+            with self._inside(lost.broker):
+                task = process.loop.create_task(
+                    self._broker_context(lost.broker).scrubber.give_up(replica, offsets)
+                )
+            self._await("an operator's command does not end", TIMEOUT, task.done)
+            with contextlib.suppress(KafkaError):  # the operator tries again
+                task.result()
+
+    def _broker_context(self, broker: int) -> BrokerContext:
+        process = self._machines[broker].process
+        assert process is not None
+        assert process.broker is not None
+        return process.broker.context
 
     def _finish_writes(self) -> None:
         """Abort what is open, also for lack of its marker, and let each idempotent producer go on."""

@@ -4,8 +4,11 @@ The judge has two exceptions. The history itself stays within the elections' wai
 
 - A batch above a replica's recovery point may have no intact copy. The records behind that hole may then be
   set aside in a stray log.
-- The replicas of a compacted log may have compacted differently. Unless one replica is intact, the records
-  that are damaged on any replica may then be given up.
+- The replicas of a compacted log may have compacted differently, or have lost the entries that would show
+  that they are alike. Unless one replica is intact, the records that are damaged on any replica may then be
+  given up.
+
+A batch without an entry counts as an intact copy only if recovery can find it; see `copies`.
 """
 
 from __future__ import annotations
@@ -32,7 +35,10 @@ class Judge:
         self._intact = {self._original(each): each.data for each in copies if each.is_intact}
         intact = set(stored_records(each.data for each in copies if each.is_intact))
         damaged = [each for each in copies if not each.is_intact]
-        if compacts and self._have_compacted_differently() and not self._has_intact_replica():
+        are_known_alike = (
+            all(each.keeps_entries for each in replicas) and not self._have_compacted_differently()
+        )
+        if compacts and not are_known_alike and not self._has_intact_replica():
             self.lost = {self._original(each) for each in damaged}
             self._lost_records = set(stored_records(each.data for each in damaged))
         else:

@@ -379,3 +379,17 @@ def test_a_leader_that_cannot_lead_is_named():
 def test_a_broker_that_a_repair_may_wait_for_is_named():
     (waiting,), (answered,) = apply_rules(damage(BARRED, SHORT)), apply_rules(damage(BARRED, SHORT, INTACT))
     assert ["Broker 3 did not answer" in each.summary for each in (waiting, answered)] == [True, False]
+
+
+def test_a_range_that_no_replica_can_repair_is_lost_although_others_have_its_offsets():
+    """As in a compacted topic whose replicas are damaged in different places."""
+    name, partition = DAMAGED.replica, orders()[0].partitions[0]
+    elsewhere = ReplicaDamage(name, DAMAGED.end_offset, (DamagedRange(0, 1),))
+
+    def lost(*others, is_refused):
+        leader = ReplicaDamage(name, DAMAGED.end_offset, (DamagedRange(3, 5, is_refused=is_refused),))
+        found = compare_replicas("orders", partition, dict(enumerate((leader, *others), 1)))
+        return [(each.start_offset, each.end_offset, each.broker) for each in found.lost]
+
+    assert lost(elsewhere, elsewhere, is_refused=True) == [(3, 5, 1)]
+    assert lost(elsewhere, elsewhere, is_refused=False) == lost(elsewhere, INTACT, is_refused=True) == []

@@ -126,7 +126,7 @@ def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: F
 def test_a_malformed_reply_is_refused(value: Any) -> None:
     with pytest.raises(KafkaError) as refused:
         CopyReply.from_wire(value)
-    assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
+    assert refused.value.code == ErrorCode.INVALID_REQUEST  # CORRUPT_MESSAGE would prove a lack
 
 
 def test_a_disk_failure_is_reported(serving: Fixture) -> None:

@@ -6,12 +6,22 @@ import pytest
 from msgspec.structs import replace
 
 from kafkawire.records import build_batch
-from logstore.disk.storage import StorageFullError
+from logstore.disk.files import read_whole
+from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Log
 from logstore.segments.damage import Damage
 from logstore.segments.entries import SLOT
 from logstore.steps import run
-from tests.rotten_logs import DIRECTORY, NOW_MS, WITH_ENTRIES, Replica, readable, repair_all, verify_all
+from tests.rotten_logs import (
+    DIRECTORY,
+    NOW_MS,
+    WITH_ENTRIES,
+    Replica,
+    readable,
+    repair,
+    repair_all,
+    verify_all,
+)
 
 CONFIG = replace(WITH_ENTRIES, segment_bytes=1 << 20)
 SEGMENT, ENTRIES = (f"{DIRECTORY}/{0:020}{suffix}" for suffix in (".log", ".entries"))
@@ -127,6 +137,62 @@ def test_a_failed_save_loses_no_entry(monkeypatch):
             put(replica.log, 1, epoch=1)
     replica.close_cleanly()
     assert entered(replica.open(recovery_point=10)) == list(range(10))
+
+
+def test_a_move_copies_the_entries_that_an_idle_log_saves_meanwhile():
+    replica = Replica(CONFIG)
+    put(replica.log, 10)
+    replica.storage.make_directory("/other/t-0")
+    copy = replica.log.copy_to("/other/t-0")
+    run(copy.steps())
+    replica.log.sync()
+    run(copy.steps())
+    assert read_whole(replica.storage, f"/other/t-0/{0:020}.entries") == read_whole(replica.storage, ENTRIES)
+
+
+def flipped(batch):
+    replica = stopped()
+    replica.storage.flip_bit(SEGMENT, 8 * (batch * SIZE + 70))
+    verified(replica, recovery_point=10)
+    return replica
+
+
+def test_a_repair_never_drops_a_batch_whose_read_has_failed(monkeypatch):
+    """The other replica can mend batch 2. Only this replica has batch 7."""
+    replica, source = flipped(2), flipped(7)
+    inode = type(replica.storage.open(SEGMENT))
+    read_at = inode.read_at
+
+    def fail_at_batch_7(file, position, size):
+        is_hit = file.path == SEGMENT and position < 8 * SIZE and position + size > 7 * SIZE + 70
+        if is_hit and file._storage is replica.storage:
+            raise StorageError(file.path, "Input/output error")
+        return read_at(file, position, size)
+
+    replica.log.integrity.expect_repairs()
+    with monkeypatch.context() as patch:
+        patch.setattr(inode, "read_at", fail_at_batch_7)
+        repair(replica.log, source.log, run)
+    assert replica.log.view.has_failed_reads
+    repair_all(replica.log, source.log, run)
+    assert len(readable(replica.log)) == 10
+
+
+def test_a_partly_erased_batch_is_repaired_from_a_whole_copy():
+    replica, source = Replica(CONFIG), Replica(CONFIG)
+    for each in (replica, source):
+        for _ in range(4):
+            each.log.append_as_leader(build_batch([(NOW_MS, b"k", bytes(40))] * 4), 0, NOW_MS)
+        each.log.request_start(6)
+    run(replica.log.erasure.prepare(6))
+    replica.log.sync()
+    run(replica.log.erasure.erase(6, 16))
+    erased = replica.log.read(6, 1, up_to=16)
+    replica.close_cleanly()
+    replica.storage.flip_bit(erased.file.path, 8 * (erased.position + erased.size - 2))
+    replica.reopen()
+    repair_all(replica.log, source.log, run)
+    assert damage_in(replica.log) == []
 
 
 def torn_at(batch):

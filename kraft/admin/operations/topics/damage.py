@@ -82,7 +82,11 @@ class DiscardPlan(msgspec.Struct, frozen=True):
 def compare_replicas(
     topic: str, partition: Partition, answers: Mapping[int, ReplicaDamage]
 ) -> PartitionDamage:
-    """Intersect what the replicas lack. `answers` are by broker."""
+    """Intersect what the replicas lack. `answers` are by broker.
+
+    A replica may have the offsets and still be of no use, if it has diverged or has compacted differently.
+    So the leader's refused ranges are lost too, unless an intact replica is in sync and can take over.
+    """
     longest_first = sorted(answers, key=lambda broker: (-answers[broker].end_offset, broker))
     end = max((each.end_offset for each in answers.values()), default=0)
     lost = [range(end)]
@@ -90,8 +94,15 @@ def compare_replicas(
         damaged = [range(each.start, each.end) for each in answer.ranges if each.is_located]
         lost = _intersection(lost, _merged([*damaged, range(answer.end_offset, end)]))
 
+    leader = answers.get(partition.leader)
+    has_successor = any(not each.ranges for broker, each in answers.items() if broker in partition.isr)
+    if leader is not None and not has_successor:
+        refused = (
+            range(each.start, each.end) for each in leader.ranges if each.is_located and each.is_refused
+        )
+        lost = _merged([*lost, *refused])
+
     def holder(offsets: range) -> int:
-        leader = answers.get(partition.leader)
         return partition.leader if leader and leader.end_offset >= offsets.stop else longest_first[0]
 
     return PartitionDamage(
@@ -189,7 +200,10 @@ async def _consequences(target: Target, name: str, losing: Sequence[PartitionDam
     if name in STATE_TOPICS:
         warnings.append("the coordinator forgets the offsets, transactions or schemas in these records")
     if await _may_be_compacted(target, name):
-        warnings.append("in a compacted topic, deleted keys and older values can return")
+        warnings.append(
+            "in a compacted topic, deleted keys and older values can return, "
+            "and another damaged replica may have these records in a form that does not fit"
+        )
     if any(each.barred for each in losing):
         warnings.append(
             "a transaction that has ended in these records can stay open: see `kraft transactions hanging`"

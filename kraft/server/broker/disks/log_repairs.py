@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from kafkawire.aliases import Buffer
+from kafkawire.aliases import Buffer, TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import read_header
 from kraft.process.clock import Clock
@@ -22,6 +22,7 @@ from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
 from logstore.recovery.repair import NOTHING, RepairAborted, RepairSteps, Wanted
+from logstore.segments.damage import Damage
 from logstore.steps import LogStep
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
@@ -48,6 +49,10 @@ class LogRepairs:
         self._peer_of = peer_of
         self._clock = clock
         self._events = Events("log")
+        self._has_open_question = False
+        """Whether a source of the present attempt has failed without telling what it has."""
+        self.refused: dict[TopicIdPartition, list[Damage]] = {}
+        """The damage for which every other replica has answered the last attempt, and none had a copy."""
 
     def sources(self, partition: LocalReplica) -> dict[int, Peer]:
         """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
@@ -64,6 +69,11 @@ class LogRepairs:
         Raises RepairAborted, KafkaError, StorageError, FileNotFoundError.
         """
         log, was_barred, has_progressed = partition.log, partition.log.is_barred, False
+        image, wanted = (
+            self._metadata.image.topics.partition(partition.topic, partition.index),
+            log.integrity.ranges,
+        )
+        self._has_open_question = image is None or len(self.sources(partition)) < len(image.replicas) - 1
         for base_offset in log.integrity.damaged:
             steps = log.repair_segment(base_offset, CHUNK, given_up)
             has_progressed |= await self._run(partition, steps, self.sources(partition), base_offset)
@@ -72,6 +82,7 @@ class LogRepairs:
                 if log.integrity.ranges and not has_progressed:
                     steps, first = log.replace_compacted(CHUNK), min(log.integrity.damaged)
                     has_progressed = await self._run(partition, steps, {source: peer}, first)
+        self.refused[partition.key] = [] if has_progressed or self._has_open_question else wanted
         if not has_progressed:
             has_progressed = await self._end_torn_log(partition)
         await spread(log.lift_bar(), self._clock, check=partial(self._check_exists, partition))
@@ -128,8 +139,9 @@ class LogRepairs:
                         return source
                 reason = "it has no batch that fits"
             except (KafkaError, PeerError) as error:
-                reason = str(error)
-                if not isinstance(error, KafkaError) or error.code not in _DAMAGED:
+                reason, code = str(error), error.code if isinstance(error, KafkaError) else None
+                self._has_open_question |= code not in _LACKS_BATCH
+                if code not in _DAMAGED:
                     del sources[source]
             refusals.setdefault(source, reason)
         return None

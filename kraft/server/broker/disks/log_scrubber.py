@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from math import inf
@@ -33,6 +33,7 @@ from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.recovery.repair import RepairAborted, RepairTooLarge
+from logstore.segments.damage import Damage
 from logstore.segments.segment import SegmentView
 from logstore.steps import LogStep
 from replication.fetches.fetch_messages import ReplicaHealth
@@ -148,6 +149,8 @@ class LogScrubber(Part):
             keys = {partition.key for partition in self._damaged}
             self._retry_at = {key: at for key, at in self._retry_at.items() if key in keys}
             self._refusals = {key: count for key, count in self._refusals.items() if key in keys}
+            for key in self._repairs.refused.keys() - keys:
+                del self._repairs.refused[key]
             self._reported = {each for each in self._reported if each[0] in keys}
             if keys:
                 self._has_damaged.set()
@@ -273,6 +276,10 @@ class LogScrubber(Part):
     def _needs_repair(self, partition: LocalReplica) -> bool:
         log = partition.log
         return bool(log.integrity.damaged) or log.is_barred or partition in self._replicas.barred_winners
+
+    def refused_damage(self, partition: LocalReplica) -> Sequence[Damage]:
+        """The ranges for which the last repair has heard all other replicas, and has got no copy."""
+        return self._repairs.refused.get(partition.key, ())
 
     async def give_up(self, partition: LocalReplica, offsets: range) -> None:
         """Replace what no replica has of these damaged offsets by empty batches.

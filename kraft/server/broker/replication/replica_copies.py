@@ -49,11 +49,11 @@ class CopyReply(NamedTuple):
 
     @classmethod
     def from_wire(cls, value: Any) -> CopyReply:
-        """Parse the reply; raises KafkaError CORRUPT_MESSAGE if `value` is malformed."""
+        """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
         match value:
             case [int(next_offset), list() | True as rest]:
                 return cls(next_offset, rest is True)
-        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
+        raise KafkaError(ErrorCode.INVALID_REQUEST, "a malformed reply")
 
 
 class CopyServer(Part):

@@ -23,15 +23,17 @@ async def describe_damage(context: BrokerContext, names: list[ReplicaName]) -> l
     """Answer DESCRIBE_DAMAGE. Raises KafkaError."""
     if len(names) > MAX_ASKED_REPLICAS:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call may name at most {MAX_ASKED_REPLICAS} replicas")
-    described = []
-    for name in names:
-        if (replica := _find(context, name)) is not None:
-            log = replica.log
-            listed = log.integrity.ranges[:MAX_LISTED_RANGES]
-            ranges = tuple(DamagedRange(each.start, each.end, each.is_located) for each in listed)
-            is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
-            described.append(ReplicaDamage(name, log.end_offset, ranges, log.is_barred, is_verifying))
-    return described
+    found = ((name, _find(context, name)) for name in names)
+    return [damage_of_replica(context, name, replica) for name, replica in found if replica is not None]
+
+
+def damage_of_replica(context: BrokerContext, name: ReplicaName, replica: LocalReplica) -> ReplicaDamage:
+    """One item of the answer to DESCRIBE_DAMAGE."""
+    log, refused = replica.log, set(context.scrubber.refused_damage(replica))
+    listed = log.integrity.ranges[:MAX_LISTED_RANGES]
+    ranges = tuple(DamagedRange(each.start, each.end, each.is_located, each in refused) for each in listed)
+    is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
+    return ReplicaDamage(name, log.end_offset, ranges, log.is_barred, is_verifying)
 
 
 async def discard_damage(context: BrokerContext, request: Request, asked: DiscardDamage) -> Nothing:
