@@ -8,6 +8,9 @@ A wrong digit in an offset would delete records, or let unsynced records pass fo
 an offset checkpoint is `#crc32c <checksum> 0`, with 31 bits of the CRC-32C of the other entries' lines. A
 reader that knows no checksum sees a partition that does not exist. From level 15 on, the leader epochs end
 with such an entry too, `#crc32c <checksum>`.
+
+The offset checkpoints look alike, so a misplaced page could turn high watermarks into log starts. The entry
+before the checksum, `#<file name> 0 0`, tells them apart.
 """
 
 from __future__ import annotations
@@ -79,6 +82,8 @@ def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[Partit
         return None
     try:
         entries = _verified(text, 3)
+        if entries and entries[-1][0].startswith("#") and entries.pop()[0] != f"#{name}":
+            return None
         return {(topic, _number(partition)): _number(offset) for topic, partition, offset in entries}
     except CorruptCheckpointError:
         return None
@@ -99,14 +104,15 @@ def _checksum_line(lines: Iterable[str], fields: int) -> str:
     return f"{_CHECKSUM} {crc32c(text.encode()) % 2**31}" + " 0" * (fields - 2)
 
 
-def encode_offsets(offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
+def encode_offsets(name: str, offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
     """The text of an offset checkpoint, in the order of `offsets`. Readers accept any order."""
     lines = []
     for (topic, partition), offset in offsets.items():
         lines.append(f"{topic} {partition} {offset}")
         if len(lines) % OFFSETS_PER_STEP == 0:
             yield None
-    return _text([*lines, _checksum_line(lines, 3)] if lines else [])
+    lines.append(f"#{name} 0 0")
+    return _text([*lines, _checksum_line(lines, 3)] if offsets else [])
 
 
 def write_offsets(
@@ -118,12 +124,12 @@ def write_offsets(
     durable: bool = True,
 ) -> None:
     """Replace an offset checkpoint; raises StorageError."""
-    storage.write_text_atomically(f"{log_directory}/{name}", offsets_text(offsets), durable=durable)
+    storage.write_text_atomically(f"{log_directory}/{name}", offsets_text(name, offsets), durable=durable)
 
 
-def offsets_text(offsets: Mapping[PartitionName, int]) -> str:
+def offsets_text(name: str, offsets: Mapping[PartitionName, int]) -> str:
     """The text of an offset checkpoint, sorted by partition."""
-    return run(encode_offsets({key: offsets[key] for key in sorted(offsets)}))
+    return run(encode_offsets(name, {key: offsets[key] for key in sorted(offsets)}))
 
 
 def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:

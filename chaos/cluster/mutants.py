@@ -239,7 +239,7 @@ def _load_unchecked(storage: Storage, directory: str, base_offset: int, **_: boo
     return AbortedTransactions.decode(base_offset, data or b"")
 
 
-def _encode_unchecked(offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
+def _encode_unchecked(_file: str, offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
     yield from ()
     return encode_entries((*name, offset) for name, offset in offsets.items())
 

@@ -226,14 +226,23 @@ def test_offset_checkpoints(name: str) -> None:
     offsets = {("b", 0): 5, ("a.b", 10): 2**62, ("a.b", 9): 0}
     write_offsets(storage, "/d", name, offsets)
     entries = f"a.b 9 0\na.b 10 {2**62}\nb 0 5\n"
-    checksum = crc32c(entries.encode()) % 2**31
-    assert storage.read_text(f"/d/{name}") == f"0\n4\n{entries}#crc32c {checksum} 0\n"
+    named = f"{entries}#{name} 0 0\n"
+    checksum = crc32c(named.encode()) % 2**31
+    assert storage.read_text(f"/d/{name}") == f"0\n5\n{named}#crc32c {checksum} 0\n"
     assert read_offsets(storage, "/d", name) == offsets
     write_offsets(storage, "/d", name, {})
     assert storage.read_text(f"/d/{name}") == "0\n0\n"
     assert read_offsets(storage, "/d", name) == {}
     storage.write_text_atomically(f"/d/{name}", f"0\n3\n{entries}")  # Kafka, and formats 1 and 2
     assert read_offsets(storage, "/d", name) == offsets
+
+
+def test_the_content_of_another_checkpoint_counts_as_missing() -> None:
+    """As log starts, the high watermarks would delete every record."""
+    storage = checkpoint_place()
+    write_offsets(storage, "/d", HIGH_WATERMARKS, {("t", 0): 44})
+    storage.rename(f"/d/{HIGH_WATERMARKS}", f"/d/{LOG_STARTS}")
+    assert read_offsets(storage, "/d", LOG_STARTS) is None
 
 
 def test_no_flipped_bit_changes_an_offset_of_a_checkpoint() -> None:

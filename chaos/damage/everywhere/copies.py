@@ -97,16 +97,17 @@ def _copies_in(before: bytes, after: bytes, entries: bytes) -> Iterator[Copy]:
     """The batches of a segment.
 
     Behind a hole, only a search finds a batch without an entry. The search needs a header behind that batch,
-    and passes over the batch if a misplaced page has put a later batch before it.
+    and may go astray if a misplaced page has moved a batch forward.
     """
     batches = [
         (start, header, before[start : start + header.size]) for start, header in whole_batches(before)
     ]
+    moved_to = [at for start, _, data in batches if 0 <= (at := after.find(data)) < start]
     is_led_to = True
-    for number, (start, header, data) in enumerate(batches):
+    for start, header, data in batches:
         end, has_entry = start + header.size, data[:BATCH_OVERHEAD] in entries
         is_followed = end == len(after) or after[end:][:_MAGIC_END][-1:] == before[end:][:_MAGIC_END][-1:]
-        is_overtaken = any(later in after[:start] for _, _, later in batches[number + 1 :])
+        is_overtaken = any(at < start for at in moved_to)
         is_found = has_entry or ((is_led_to or is_followed) and not is_overtaken)
         is_intact = is_found and after.startswith(data, start)
         yield Copy(header, data, is_intact)

@@ -223,8 +223,19 @@ class EverywhereHistory(ScriptedCluster):
         while self._pending is not None and self.simulator.now < deadline:
             self._run_for(0.02)
             self._look_for_commit()
-        if not batch.is_acknowledged:
-            raise ViolationError(f"offset {batch.header.base_offset} is not committed")
+        if not batch.is_acknowledged:  # a damaged leader may have been handing over
+            header = batch.header
+
+            def is_committed() -> bool:
+                leader = self._leader()
+                return (
+                    leader is not None
+                    and leader.high_watermark >= header.next_offset
+                    and leader.log.epoch_at(header.base_offset) == header.partition_leader_epoch
+                )
+
+            self._await(f"offset {header.base_offset} is not committed", TIMEOUT, is_committed)
+            self._ledger.note_acknowledged(batch)
 
     def _write_with_twin(self, batch: Written) -> None:
         self._write(batch)

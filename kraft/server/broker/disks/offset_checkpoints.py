@@ -198,7 +198,7 @@ class OffsetCheckpoints:
                 yield None
         if not differs and len(offsets) == len(old):
             return
-        text = yield from encode_offsets(offsets)
+        text = yield from encode_offsets(name, offsets)
         if changes != self._log_changes:
             return
         with contextlib.suppress(StorageFullError):  # the next call tries again
@@ -299,7 +299,9 @@ class OffsetCheckpoints:
         self, path: str, name: str, offsets: dict[PartitionName, int]
     ) -> Generator[Job, None, bool]:
         try:
-            yield from self._corrections[path].replace_file(self._storage, path, name, offsets_text(offsets))
+            yield from self._corrections[path].replace_file(
+                self._storage, path, name, offsets_text(name, offsets)
+            )
         except StorageFullError:  # a missing file vouches for nothing
             self._storage.remove(f"{path}/{name}")
             return False
