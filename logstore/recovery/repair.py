@@ -281,8 +281,18 @@ class _Repair:
         later = content.epochs.starts_within(offset + 1, content.end_offset, 1)
         is_proof_needed = content.epochs.is_guessed and is_hole and bool(later)
 
+        def is_wider_discard(header: BatchHeader) -> bool:
+            """Whether the source has given up more than this finding, as one empty batch."""
+            is_empty = not header.record_count and not content.is_compacted
+            is_wider = header.base_offset < offset or found.end < header.next_offset
+            is_here = header.base_offset <= offset < header.next_offset
+            is_of_epoch = not content.epochs.contradict(offset, header.partition_leader_epoch)
+            return is_empty and is_wider and is_here and is_of_epoch and damage_of(found) is not None
+
         def takes(header: BatchHeader) -> bool:
-            if isinstance(found, Batch) and found.has_entry and header == found.header:
+            if is_wider_discard(header) or (
+                isinstance(found, Batch) and found.has_entry and header == found.header
+            ):
                 return True
             is_first = offset == self._facts.start_offset and header.base_offset < offset < header.next_offset
             if header.base_offset != offset and not is_first:
@@ -303,6 +313,9 @@ class _Repair:
             wanted = Wanted(offset, self._up_to, takes, proof)
             yield wanted
             self._copies = wanted.batches
+        if self._copies and is_wider_discard(empty := read_header(self._copies[0])):
+            count = min(found.end, empty.next_offset) - offset
+            return placeholder_at(offset, empty.partition_leader_epoch, count)
         return self._copies[0] if self._copies else b""
 
     def _leave_out(self, new: CleanedSegment, found: Found, offset: int) -> LogSteps[None]:

@@ -101,7 +101,7 @@ class EverywhereHistory(ScriptedCluster):
         self._deleted_to = 0
         self._pending: tuple[Written, LocalReplica, LeaderRole] | None = None
         """The batch that a busy client has appended, and that awaits its commit."""
-        self._has_written = False
+        self._has_written = self._has_ended_transactions = False
         self._writes_end = 0.0
         self._pauses: tuple[float, ...] = PAUSES
         self._synced: dict[int, int] = {}
@@ -488,6 +488,7 @@ class EverywhereHistory(ScriptedCluster):
         self._retry()
         for producer in TRANSACTIONAL:
             self._write(self._ledger.marker(producer, commits=False))
+        self._has_ended_transactions = True
         for producer in IDEMPOTENT:
             last = self._ledger.last_of.get(producer)
             if last is not None and self._must_know(last):
@@ -534,7 +535,9 @@ class EverywhereHistory(ScriptedCluster):
         def is_kept(batch: bytes) -> bool:
             return any(is_set_aside(self._storage(each), batch) for each in self._brokers)
 
-        is_decided = leader.log.first_undecided() is None
+        # After a discard, a follower's entries may show it an open transaction that its leader has forgotten.
+        logs = [each.log for each in (leader, self._replica_on(broker)) if each is not None]
+        is_decided = self._has_ended_transactions or all(each.first_undecided() is None for each in logs)
         for read_committed in (False, True):
             served, refusal = self._read(broker, read_committed=read_committed)
             if refusal:

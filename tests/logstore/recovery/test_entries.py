@@ -178,6 +178,18 @@ def test_a_repair_never_drops_a_batch_whose_read_has_failed(monkeypatch):
     assert len(readable(replica.log)) == 10
 
 
+def test_a_replica_with_entries_follows_the_discard_of_one_without():
+    """Without entries, one empty batch takes the place of several lost ones."""
+    replica, source = stopped(), stopped()
+    source.storage.remove(ENTRIES)
+    for each in (replica, source):
+        each.storage.open(SEGMENT).write_at(3 * SIZE, bytes(3 * SIZE))
+        verified(each, recovery_point=10)
+    assert repair(source.log, [], run, given_up=range(3, 6))
+    repair_all(replica.log, source.log, run)
+    assert (damage_in(replica.log), replica.log.end_offset) == ([], 10)
+
+
 def test_a_partly_erased_batch_is_repaired_from_a_whole_copy():
     replica, source = Replica(CONFIG), Replica(CONFIG)
     for each in (replica, source):
