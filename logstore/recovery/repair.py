@@ -29,6 +29,7 @@ from kafkawire.records import (
     headers,
     read_header,
 )
+from kafkawire.steps import take_while
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.content import LogContent
 from logstore.epochs import EpochCache
@@ -155,15 +156,13 @@ def _roll_past(content: LogContent, offset: int) -> LogSteps[None]:
 def _checked(content: LogContent, first: Segment, steps: RepairSteps[T]) -> RepairSteps[T]:
     """Take the steps while the log is not truncated, and has the segment `first`."""
     truncations = content.truncations
-    with contextlib.closing(steps):
-        while content.failure is None and content.truncations == truncations and first in content.segments:
-            try:
-                step = next(steps)
-            except StopIteration as stop:
-                result: T = stop.value
-                return result
-            yield step
-    raise RepairAborted("the log has changed")
+
+    def is_unchanged() -> bool:
+        return content.failure is None and content.truncations == truncations and first in content.segments
+
+    if (done := (yield from take_while(steps, is_unchanged))) is None:
+        raise RepairAborted("the log has changed")
+    return done.result
 
 
 class _Repair:
@@ -289,7 +288,20 @@ class _Repair:
             is_of_epoch = not content.epochs.contradict(offset, header.partition_leader_epoch)
             return is_empty and is_wider and is_here and is_of_epoch and damage_of(found) is not None
 
+        def is_better_than_discard(header: BatchHeader) -> bool:
+            """Whether a batch of another compaction may stand where an operator gives up the records.
+
+            It revives no key unless this log has purged a later tombstone, or lacks the batch's marker.
+            """
+            may_differ = content.is_compacted and offset in self._given_up and content.purged_to <= offset
+            is_within = offset <= header.base_offset and header.next_offset <= found.end
+            is_of_epoch = not content.epochs.contradict(header.base_offset, header.partition_leader_epoch)
+            is_plain = not header.is_transactional and damage_of(found) is not None
+            return may_differ and is_within and is_of_epoch and is_plain
+
         def takes(header: BatchHeader) -> bool:
+            if is_better_than_discard(header):
+                return True
             if is_wider_discard(header) or (
                 isinstance(found, Batch) and found.has_entry and header == found.header
             ):

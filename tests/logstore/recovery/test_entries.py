@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kafkawire.records import build_batch
+from kafkawire.records import build_batch, read_header
 from logstore.disk.files import read_whole
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Log
@@ -188,6 +188,22 @@ def test_a_replica_with_entries_follows_the_discard_of_one_without():
     assert repair(source.log, [], run, given_up=range(3, 6))
     repair_all(replica.log, source.log, run)
     assert (damage_in(replica.log), replica.log.end_offset) == ([], 10)
+
+
+@pytest.mark.parametrize(("purged_to", "kept"), [(0, 10), (9, 9)])
+def test_a_discard_in_a_compacted_log_takes_copies_that_revive_no_key(purged_to, kept):
+    """Without entries, neither replica can mend the other by itself."""
+    replica, source = (Replica(replace(CONFIG, cleanup_policy="compact", keeps_entries=False)) for _ in "ab")
+    for each, batch in ((replica, 2), (source, 7)):
+        put(each.log, 10)
+        each.close_cleanly()
+        each.storage.flip_bit(SEGMENT, 8 * (batch * SIZE + 70))
+        verified(each, recovery_point=10, clean=True).compaction.cleaned_to = 10
+    replica.log._content.purges.store(purged_to)
+    repair_all(replica.log, source.log, run)
+    assert damage_in(replica.log) == [(2, 3)]
+    assert repair(replica.log, source.log, run, given_up=range(2, 3))
+    assert sum(read_header(each).record_count for each in readable(replica.log).values()) == kept
 
 
 def test_a_partly_erased_batch_is_repaired_from_a_whole_copy():

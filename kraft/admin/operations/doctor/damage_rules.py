@@ -68,18 +68,15 @@ def _without_intact_copy(
     lost: Sequence[PartitionDamage], barred_leaders: Sequence[tuple[str, int, int]]
 ) -> Finding:
     keys = {(each.topic, each.partition) for each in lost}
-    summary = (
-        f"{counted(len(lost), 'partition')} with damaged records of which no replica has an intact copy."
-    )
+    summary = f"{counted(len(lost), 'partition')} with damaged records of which no replica has a usable copy."
     summary += _unavailable([each for each in barred_leaders if (each[0], each[1]) in keys])
     subjects = tuple(
-        f"{each.topic}-{each.partition}: {counted(sum(it.offsets for it in each.lost), 'offset')}, "
-        f"from offset {each.lost[0].start_offset}"
+        f"{each.topic}-{each.partition}: {counted(sum(it.offsets for it in each.lost), 'offset')} "
+        f"between {each.lost[0].start_offset} and {each.lost[-1].end_offset - 1}"
         for each in lost
     )
     advice = (
-        "Restore the topic from a backup, or stop the broker and put back a copy of the segment's file. "
-        "Or give up only the damaged records, with this command and `--execute`."
+        "Restore the topic from a backup. Or give up only the damaged records: this command with `--execute`."
     )
     advice = partly_covered(advice, 1, len(lost), "partition")
     return Finding("records-damaged", "critical", summary, subjects, advice, _preview(lost[0]))
@@ -105,7 +102,7 @@ def truncated_records(evidence: Evidence) -> Iterator[Finding]:
         summary = f"{partitions} lost records that may have been committed: {causes}."
         subjects = tuple(f"broker {broker} {copy.path} ({format_size(copy.size)})" for broker, copy in copies)
         advice = (
-            "Each directory has a segment with the truncated records, and log.records_cut in the broker's "
+            "Each directory has a segment with the intact ones, and log.records_cut in the broker's "
             "log has their offsets. Copy what you need, and then remove the directories."
         )
         command = f"kraft log-dirs remove-strays {topic_flags(copy.topic for _, copy in copies)}"

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from kafkawire.aliases import Buffer, TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import read_header
+from kafkawire.steps import Done, advance
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.metadata.cache import MetadataCache
@@ -100,12 +101,9 @@ class LogRepairs:
         stop: list[Wanted | bool] = []
 
         def until_stop() -> Iterator[LogStep]:
-            try:
-                while not isinstance(step := next(steps), Wanted):
-                    yield step
-                stop.append(step)
-            except StopIteration as end:
-                stop.append(end.value)
+            while not isinstance(step := advance(steps), Wanted | Done):
+                yield step
+            stop.append(step.result if isinstance(step, Done) else step)
 
         first_source: int | None = None
         refusals: dict[int, str] = {}
