@@ -53,10 +53,10 @@ def read_columns(payload: Buffer, header: BatchHeader, position: int | None = No
         if position is None or not isinstance(data, bytes):
             data, position = bytes(payload), 0
         base_offset = None if is_dense else header.base_offset
-        fields = decode_columns(
+        sparse, timestamps, keys, values, headers = decode_columns(
             data, count, base_offset, header.base_timestamp, position, position + len(payload)
         )
-        columns = Columns(offsets if is_dense else fields[0], *fields[1:])
+        columns = tuple.__new__(Columns, (offsets if is_dense else sparse, timestamps, keys, values, headers))
     return columns._replace(timestamps=[header.max_timestamp] * count) if header.log_append_time else columns
 
 

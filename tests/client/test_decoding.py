@@ -105,3 +105,12 @@ def test_lazy_records_are_a_sequence(position: int, wanted: slice) -> None:
 def test_decompression_stops_at_its_limit() -> None:
     huge = build_batch([(0, None, bytes(MAX_DECOMPRESSED))], compression=Compression.LZ4)
     assert decode(memoryview(huge + batch(1, b"later")), 0, None, committed_only=False).next_offset == 1
+
+
+def test_only_a_batch_that_is_read_in_parts_keeps_its_columns() -> None:
+    data = memoryview(b"".join(batch(offset, b"first", b"second") for offset in (0, 2, 4)))
+    records = split_batches(data, 0, None, committed_only=False, lazy=True).records
+    (whole, _), (cut, _), _ = records.spans()
+    assert [each.offset for each in records.part(0, 3)] == [0, 1, 2]
+    assert whole.columns(keep=False) is not whole.columns(keep=False)
+    assert cut.columns(keep=False) is cut.columns(keep=False)

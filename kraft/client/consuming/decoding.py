@@ -113,14 +113,13 @@ def unpack(
             still_aborted = [*((each, -1) for each in sorted(dropped)), *begins]
             rest = Packed(data[start:], still_aborted, None if origin is None else origin + start)
             break
-        while begins and begins[0][1] <= header.last_offset:
+        next_offset = header.next_offset
+        while begins and begins[0][1] < next_offset:
             dropped.add(begins.popleft()[0])
         if header.is_control:
             if header.producer_id in dropped and _is_abort(data, start):
                 dropped.discard(header.producer_id)
-        elif header.next_offset > position and not (
-            header.is_transactional and header.producer_id in dropped
-        ):
+        elif next_offset > position and not (header.producer_id in dropped and header.is_transactional):
             is_compressed = header.attributes & COMPRESSION_MASK
             payload_at = None if origin is None or is_compressed else origin + start + BATCH_OVERHEAD
             try:
@@ -135,8 +134,8 @@ def unpack(
             count += header.record_count
             if is_compressed:
                 size += len(batch.payload)
-        if header.next_offset > position:
-            position = header.next_offset
+        if next_offset > position:
+            position = next_offset
             if not epochs or epochs[-1][1] != header.partition_leader_epoch:
                 epochs.append((header.base_offset, header.partition_leader_epoch))
     return Decoded(LazyRecords.from_offset(taken, first_offset), position, epochs), size + converted, rest

@@ -29,11 +29,12 @@ class FetchedBatch:
         if not has_every_offset(header):
             self.offsets = self.columns().offsets
 
-    def columns(self) -> Columns:
-        """Decode the batch once; raises KafkaError(INVALID_RECORD)."""
-        if self._columns is None:
-            self._columns = read_columns(self.payload, self.header, self.position)
-        return self._columns
+    def columns(self, *, keep: bool = True) -> Columns:
+        """Decode the batch, unless an earlier call has kept the result; raises KafkaError(INVALID_RECORD)."""
+        columns = self._columns or read_columns(self.payload, self.header, self.position)
+        if keep:
+            self._columns = columns
+        return columns
 
     def contains(self, text: bytes) -> bool:
         """Whether the records' bytes have `text` anywhere. The latest answer is remembered."""
@@ -101,18 +102,21 @@ class LazyRecords(Sequence[DecodedRecord]):
         return batch.offsets[number - batch.first]
 
     def columns(self) -> Iterator[Columns]:
-        """Decode batch after batch. A malformed batch raises KafkaError with its offset."""
+        """Decode batch after batch. A malformed batch raises KafkaError with its offset.
+
+        Only a batch that has other records too keeps its columns. A response of many partitions has thousands
+        of small batches, whose columns would keep the garbage collector busy until the response is used up.
+        """
         start, stop = self._numbers.start, self._numbers.stop
         if start >= stop:
             return
         for batch in self._batches[self._batch_index(start) : self._batch_index(stop - 1) + 1]:
+            is_cut = batch.first < start or batch.first + len(batch.offsets) > stop
             try:
-                columns = batch.columns()
+                columns = batch.columns(keep=is_cut)
             except KafkaError as error:
                 raise batch_error(batch.header, error) from error
-            if batch.first < start or batch.first + len(batch.offsets) > stop:
-                columns = columns.part(slice(max(0, start - batch.first), stop - batch.first))
-            yield columns
+            yield columns.part(slice(max(0, start - batch.first), stop - batch.first)) if is_cut else columns
 
     def spans(self) -> Iterator[tuple[FetchedBatch, range]]:
         """Each batch, with the indexes of its records that belong to this sequence."""
