@@ -72,7 +72,7 @@ TABLES = (
             "consume 50 to 150 B, keys on 100 partitions": "100 partitions: consume in batches",
             "consume one by one 50 to 150 B, keys on 100 partitions": "100 partitions: consume one by one",
             "produce 1 KiB, 1 partition": "1 partition, no keys: produce 1 KiB",
-            "consume 1 KiB, 1 partition": "1 partition: consume in batches",
+            "consume 1 KiB, 1 partition": "1 partition: consume 1 KiB in batches",
         },
     ),
     Table("Reading into Arrow", "arrow", {"`to_arrow`, a dataclass": "`to_arrow` of a dataclass"}),

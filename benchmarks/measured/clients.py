@@ -1,9 +1,10 @@
-"""The SDK beside aiokafka, kafka-python and confluent-kafka: records per second, latency and import time.
+"""The SDK beside aiokafka, kafka-python and confluent-kafka: records per CPU second, latency, import time.
 
 Each library runs in a fresh process, against one broker. The libraries take turns, and the
 median of five rounds counts; aiokafka and kafka-python join three of them. All consumers read the same
 records, which confluent-kafka wrote, and access each value. Latency is the median time until a lone record is
-acknowledged and read. The notes give the SDK's CPU time too, which depends less on the machine's load.
+acknowledged and read. Rates count the CPU time of all threads of the client, because the broker shares the
+cores. The notes give the SDK's rate by the clock too.
 
 Three comparisons show the SDK's weaker sides: sending one by one, reading one by one, and
 confluent-kafka's latency with a flush after each record.
@@ -134,14 +135,13 @@ def _median(rounds: Sequence[Cost]) -> Cost:
 
 def _rates(load: Load, work: str, all_costs: Costs) -> Figure:
     costs = all_costs[work.partition("_")[0]] | all_costs[work]
-    rates = {library: [1 / cost.wall for cost in rounds] for library, rounds in costs.items()}
+    rates = {library: [1 / cost.cpu for cost in rounds] for library, rounds in costs.items()}
     beside = tuple(
         Other(library, median(rates[library]), spread=spread_of(rates[library])) for library in OTHERS
     )
     name, own = f"{WORKS[work]} {load.name}", rates["kraft"]
-    cpu, theirs = (_median(costs[each]).cpu for each in ("kraft", "confluent-kafka"))
-    note = f"{cpu * 1e6:.2f} µs of CPU each, {cpu / theirs:.1f} times confluent-kafka's"
-    return Figure(name, median(own), "records/s", note=note, beside=beside, spread=spread_of(own))
+    note = f"{1 / _median(costs['kraft']).wall:,.0f} records/s by the clock"
+    return Figure(name, median(own), "records/CPU-s", note=note, beside=beside, spread=spread_of(own))
 
 
 def _latencies(name: str, costs: Mapping[str, Sequence[Cost]]) -> Figure:
