@@ -9,21 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
+from kraft.client.cluster import ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, DisconnectedError
 from kraft.client.errors import closed
-
-if TYPE_CHECKING:
-    from kraft.client.cluster import ClusterClient
-    from kraft.client.producing.lanes import Lane, LaneContext
+from kraft.client.producing.batches import Producer
+from kraft.client.producing.context import LaneContext
 
 _PART_OVERHEAD: Final = 16
 """Upper bound of a partition's bytes in a request, besides its batch and its topic's name."""
@@ -33,6 +32,42 @@ _TURN: Final = 0.004
 
 Cause = ErrorCode | OSError
 """The reason for a retry."""
+
+
+class Lane(Protocol):
+    """The dispatcher's view of a lane. `lanes.Lane` describes each member."""
+
+    topic: str
+    partition: int
+    in_flight: deque[Wait]
+    holder: asyncio.Task[None] | Wait | None
+
+    @property
+    def is_empty(self) -> bool: ...
+    @property
+    def may_send(self) -> bool: ...
+    @property
+    def deadline(self) -> float: ...
+    @property
+    def has_new_leader(self) -> bool: ...
+    @property
+    def doubts_leader(self) -> bool: ...
+    def hurry(self) -> None: ...
+    def prepare(self, now: float) -> bool: ...
+    def identify(self, identity: Producer, now: float) -> None: ...
+    def choose_leader(self) -> Leader | None: ...
+    def next_batch(self) -> bytes | None: ...
+    def note_sent(self, request: Wait) -> None: ...
+    def note_progress(self, moment: float) -> None: ...
+    def take_result(self, result: ProduceResult, now: float) -> ErrorCode | None: ...
+    def pause_for_retry(self, cause: Cause, now: float) -> float: ...
+    def pause_for_leader(self, cause: Cause, now: float) -> float: ...
+    def time_out(self) -> None: ...
+    def give_up(self, failure: BaseException) -> None: ...
+    def stop(self, error: KafkaError) -> None: ...
+
+
+_L = TypeVar("_L", bound=Lane)
 
 
 class Wait:
@@ -46,12 +81,12 @@ class Wait:
         self.began = self.looked_at = now
 
 
-class Dispatcher:
+class Dispatcher(Generic[_L]):
     """The shell around the lanes of one producer. Dicts serve as ordered sets, so that simulations repeat."""
 
     def __init__(self, context: LaneContext) -> None:
         self.context = context
-        self.active: dict[Lane, None] = {}
+        self.active: dict[_L, None] = {}
         """The lanes that have batches, or a failure that is not reported yet."""
         self.lingering: dict[Lane, None] = {}
         """The lanes that the running linger timer will hurry."""

@@ -65,7 +65,7 @@ class Outbox:
         self._cluster = cluster
         self._options = options
         context = LaneContext(cluster, options, identity, on_acknowledged, self._released, on_failed)
-        self._dispatcher = Dispatcher(context)
+        self._dispatcher = Dispatcher[Lane](context)
         self._clock_ms = clock_ms
         self._lanes: dict[tuple[str, int], Lane] = {}
         self.rotation: dict[str, int] = {}
