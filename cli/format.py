@@ -15,6 +15,7 @@ import msgspec
 
 from cli.configs import report_mistakes
 from cli.frame.changes import ChangeMode
+from cli.kafka_data import has_kafka_logs, refuse_kafka_data
 from cli.run import RunOptions, gather_config
 from cli.terminal.streams import current_terminal
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, keys_of
@@ -69,13 +70,20 @@ def run_format(options: FormatOptions, mode: ChangeMode) -> int:
 
 def format_directories(config: NodeConfig, users: list[InitialUser], *, ignore_formatted: bool) -> list[str]:
     """Format the directories; returns the lines to print. Raises FormatError, ValueError, OSError."""
+    if any(map(has_kafka_logs, directories_of(config))):
+        return [f"skipped {each}" for each in _formatted(config, ignore_formatted=ignore_formatted)]
     with locked_directories(directories_of(config)):
         return _format(config, users, ignore_formatted=ignore_formatted)
 
 
 def _formatted(config: NodeConfig, *, ignore_formatted: bool) -> dict[str, bool]:
-    """Whether each directory is formatted. Raises FormatError if one is, unless `ignore_formatted`."""
+    """Whether each directory is formatted. Raises FormatError if one is, unless `ignore_formatted`.
+
+    Beside the logs of Apache Kafka, nothing is formatted.
+    """
     is_formatted = {each: Path(each, META_PROPERTIES).exists() for each in directories_of(config)}
+    if not all(is_formatted.values()):
+        refuse_kafka_data(is_formatted)
     if not ignore_formatted and (formatted := [each for each in is_formatted if is_formatted[each]]):
         raise FormatError(
             f"{formatted[0]}: is already formatted. Pass --ignore-formatted to skip such directories. "

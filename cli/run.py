@@ -12,10 +12,10 @@ import msgspec
 from cli.configs import report_mistakes, with_defaults_of_image
 from cli.kafka_data import (
     after_takeover,
+    as_in_kafkas_place,
     follows_kafka,
     refuse_kafka_data,
     with_kafkas_node_id,
-    without_zookeeper,
 )
 from cli.node_import import import_node
 from kraft.process.complaints import complain
@@ -65,7 +65,7 @@ def gather_config(options: RunOptions, environment: Mapping[str, str]) -> NodeCo
     """The node's configuration: membership < file < environment < `--set` < flags. Raises ConfigError."""
     start = read_start(options, environment)
     if follows_kafka(start.given, environment):
-        start = without_zookeeper(start)
+        start = as_in_kafkas_place(start)
     if start.has_membership:
         from kraft.server.joining.entry import stored_config
 

@@ -15,6 +15,7 @@ before the checksum, `#<file name> 0 0`, tells them apart.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
@@ -241,6 +242,8 @@ def parse_meta_properties(text: str) -> MetaProperties:
     """Raises MetaPropertiesError."""
     lines = (line.strip() for line in text.replace("\\\n", "").splitlines())
     values = dict(line.partition("=")[::2] for line in lines if line and not line.startswith("#"))
+    if text.startswith("#"):  # Java has written the file, with escapes
+        values = {key: re.sub(r"\\(\W)", r"\1", value) for key, value in values.items()}
     if values.get("version") != "1":
         raise MetaPropertiesError(f"version {values.get('version')!r} instead of 1")
     missing = [key for key in ("node.id", "cluster.id", "directory.id") if not values.get(key)]

@@ -6,6 +6,8 @@ Three walks apply these rules, each from the oldest segment on:
 - `logstore.remote.head_retention` deletes the segments that only the bucket has;
 - `logstore.remote.offloading` removes uploaded segments from the disk, by the keys `local.retention.*`.
 
+A takeover's dry run asks the same rules about Apache Kafka's segments.
+
 A walk asks one rule about each segment in turn, and stops at the first segment that the rule keeps. It does
 so for each rule, and the rule that gets furthest wins. So a log never has a gap. Source:
 `org.apache.kafka.storage.internals.log.UnifiedLog.deleteOldSegments`.

@@ -25,7 +25,7 @@ _Assignments = Annotated[
 
 @takeover_commands.command(cls=HelpedCommand, epilog="kraft takeover check --log-dirs kafka-logs")
 def check(config: _Config = None, log_dirs: _LogDirs = None, set_: _Assignments = None) -> None:
-    """Show what run --take-over would keep and drop, or what prevents it. Changes nothing."""
+    """Show what run --take-over would keep and lose, or what prevents it. Kafka may still run."""
     from cli.takeover.running import NodeFlags, run_check
 
     raise typer.Exit(run_check(NodeFlags(config, log_dirs, tuple(set_ or ()))))

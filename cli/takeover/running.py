@@ -13,7 +13,7 @@ from cli.configs import report_mistakes
 from cli.frame.changes import DECLINED, NOT_AGREED, NOT_AGREED_ADVICE, ChangeMode
 from cli.kafka_data import ZOOKEEPER, config_before_takeover, follows_kafka, named_directories
 from cli.run import RunOptions, read_start
-from cli.takeover.report import dry_run_lines
+from cli.takeover.report import discard_lines, dry_run_lines, release_lines
 from cli.terminal.streams import current_terminal
 from kraft.admin.operations.units import format_size
 from kraft.process.complaints import complain
@@ -23,11 +23,12 @@ from kraft.server.config.start import Start
 from kraft.server.config.taken_over import OWN_FOLDER, is_taken_over
 from kraft.server.data_directories import FormatError, locked_directories
 from kraft.server.takeover import way_back
-from kraft.server.takeover.building import finish_renames
+from kraft.server.takeover.building import exclusively, finish_renames
 from kraft.server.takeover.directories import explaining_failures, lock_out_kafka
 from kraft.server.takeover.fingerprints import read_record, size_of_segments
 from kraft.server.takeover.model import TakeoverError
-from kraft.server.takeover.start import dry_run, exclusively
+from kraft.server.takeover.only_copies import only_copies
+from kraft.server.takeover.start import dry_run
 from kraft.system import CAN_FORK
 from metadata.configs.takeover_keys import TAKE_OVER
 
@@ -112,7 +113,7 @@ def _release(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
         list(way_back.grown_segments(each, records[each]))  # refuses before any change
     lines = [f"Kafka's files in {each}: {format_size(size_of_segments(each))} of records" for each in records]
     lines += [f"Kafka has run on {each} since the takeover. What it has written is lost." for each in changed]
-    terminal.show([*lines, "The node keeps its records. After the release, Kafka cannot start here again."])
+    terminal.show([*lines, *release_lines(only_copies(directories, records.values(), of_kafka=True))])
     if (status := _status_without_change(mode, "remove Kafka's files for good")) is not None:
         return status
     with exclusively(list(records)), locked_directories([f"{each}/{OWN_FOLDER}" for each in changed]):
@@ -129,12 +130,11 @@ def _discard(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
     terminal, taken = current_terminal(), _taken_over(directories)
     own = [f"{each}/{OWN_FOLDER}" for each in taken]
     with contextlib.nullcontext() if mode.is_preview else exclusively(taken):
-        for directory in taken:
-            way_back.check_may_discard(directory, read_record(directory / OWN_FOLDER))
-        lines = [f"This node's files: {each}" for each in own]
-        terminal.show(
-            [*lines, "All that was written since the takeover is lost with them. Kafka's files stay."]
-        )
+        records = {each: read_record(each / OWN_FOLDER) for each in taken}
+        for directory, record in records.items():
+            way_back.check_may_discard(directory, record)
+        lost = only_copies(directories, filter(None, records.values()), of_kafka=False)
+        terminal.show([*(f"This node's files: {each}" for each in own), *discard_lines(lost)])
         if (status := _status_without_change(mode, "remove this node's files for good")) is not None:
             return status
         with locked_directories(own):

@@ -14,6 +14,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+import re
 import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -47,6 +48,7 @@ SECURE_FILE = "secure"
 """A secure node writes this file at its start, since 0.6.0. No configured node has that file."""
 BARRED_FILE = "barred"
 """In the metadata directory of a reverted or cloned node, with the reason why the node must not start."""
+_BASE64_UUID = re.compile(r"[\w-]{22}(==)?", re.ASCII)
 
 
 class FormatError(Exception):
@@ -199,13 +201,27 @@ def _cluster_id(config: NodeConfig, found: Mapping[str, MetaProperties | None]) 
                 f"{directory}: belongs to node {meta.node_id}, this is node {config.node_id}. "
                 "Correct node.id, or choose another directory."
             )
-        if cluster_id is not None and meta.cluster_id != cluster_id:
+        if cluster_id is not None and not is_same_cluster(meta.cluster_id, cluster_id):
             raise FormatError(
                 f"{directory}: belongs to cluster {meta.cluster_id}, not to {cluster_id}. "
                 "Correct cluster.id, or choose another directory."
             )
         cluster_id = meta.cluster_id
     return derived_cluster_id(config.cluster.seed) if cluster_id is None else cluster_id
+
+
+def is_same_cluster(one: str, other: str) -> bool:
+    """Whether two texts spell one cluster id.
+
+    Up to 3.6, Kafka decodes the given text as a UUID, and stores that UUID's usual spelling: `…Qk` and
+    `…Qg==` become `…Qg`. Releases up to 0.20.0 have stored the backslashes of Java's escapes with the id.
+    """
+    return _spelled_id(one) == _spelled_id(other)
+
+
+def _spelled_id(text: str) -> str:
+    text = text.replace("\\", "")
+    return id_text(_uuid(text).bytes) if _BASE64_UUID.fullmatch(text) else text
 
 
 def initial_records(storage: Storage, config: NodeConfig) -> tuple[UserScramCredentialRecord, ...]:

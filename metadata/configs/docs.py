@@ -44,7 +44,7 @@ A source overrides the sources above it in this table.
 
 | Source | Example | An unknown setting is |
 | --- | --- | --- |
-| file | `node.id=1` | an error, or a warning if it looks like a plugin's setting |
+| file | `node.id=1` | an error, or a warning if it looks like a plugin's setting, or after a takeover |
 | variables of the `apache/kafka` image | `KAFKA_NODE_ID=1`, `CLUSTER_ID=…` | a warning |
 | variables of Bitnami's image | `KAFKA_CFG_NODE_ID=1`, `KAFKA_KRAFT_CLUSTER_ID=…` | a warning |
 | kraft-node's variables | `KRAFT_NODE_ID=1` | a warning |

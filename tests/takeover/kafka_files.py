@@ -14,16 +14,24 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from cli.embedded import run
+from cli.run import RunOptions, node_config, read_start
 from cli.terminal.streams import Terminal
+from kafkawire.records import build_batch, headers
 from kraft.launch.children import ManagedProcess, reserve_port
+from kraft.server.config import NodeConfig
 from kraft.server.config.taken_over import OWN_FOLDER
+from metadata.configs.takeover_keys import TAKE_OVER
 from tests.forked_nodes import FORKS
 from tests.takeover.oracle.settings import AS_STOPPED
 from tests.waiting import PATIENCE
 
 SAMPLES = Path(__file__).with_name("samples")
 ONE_NODE, THREE_NODES = "kafka-4.4", "kafka-4.4-three"
+KEEPS_ALL = "log.retention.ms=-1"
+"""As in Kafka's file. The samples grow older than the default retention."""
 _SETTINGS = {
     **AS_STOPPED,
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -70,10 +78,47 @@ def largest_log(directory: Path) -> Path:
     return max(live, key=lambda each: len(list(each.glob("*.log"))))
 
 
-def command(verb: str, directories: Sequence[Path], *flags: str) -> tuple[int, str]:
+def append_records(
+    log: Path, pairs: Sequence[tuple[bytes, bytes | None]], *, in_new_segment: bool = False
+) -> None:
+    """Write a batch behind the log's last batch."""
+    path = max(each for each in log.glob("*.log") if each.stat().st_size)
+    *_, (position, last) = headers(path.read_bytes())
+    records = [(last.max_timestamp, *each) for each in pairs]
+    batch = build_batch(records, base_offset=last.next_offset, leader_epoch=last.partition_leader_epoch)
+    if in_new_segment:
+        (log / f"{last.next_offset:020}.log").write_bytes(batch)
+        return
+    with path.open("r+b") as file:
+        file.seek(position + last.size)
+        file.write(batch)
+
+
+def config_of(
+    directory: Path, *assignments: str, file: Path | None = None, is_asked: bool = True
+) -> NodeConfig:
+    """Do all that `kraft-node run` does before the node starts, and so take over if that `is_asked`."""
+    flags = {"log.dirs": ("--log-dirs", str(directory)), TAKE_OVER: ("--take-over", str(is_asked))}
+    options = RunOptions(file, flags, (KEEPS_ALL, *assignments), "human", None, None)
+    with pytest.MonkeyPatch.context() as patch:  # this process keeps its log handlers and its libraries
+        patch.setattr("kraft.server.takeover.start.configure_logging", lambda *_, **__: None)
+        patch.setattr("cli.kafka_data.import_node", lambda: None)
+        return node_config(read_start(options, {}))
+
+
+def assert_refused(directories: list[Path], reason: str, *flags: str) -> None:
+    before = digests(*directories, with_own=True)
+    status, output = command("check", directories, *flags)
+    assert (status, len(output.splitlines())) == (1, 1), output
+    assert reason in output
+    assert digests(*directories, with_own=True) == before
+
+
+def command(verb: str, directories: Sequence[Path], *flags: str, keeps_all: bool = True) -> tuple[int, str]:
     """The exit status and the output of `kraft takeover VERB`."""
     output = io.StringIO()
-    words = ["takeover", verb, "--log-dirs", ",".join(map(str, directories)), *flags]
+    retention = [f"--set={KEEPS_ALL}"] if keeps_all else []
+    words = ["takeover", verb, "--log-dirs", ",".join(map(str, directories)), *retention, *flags]
     with contextlib.redirect_stderr(output):
         return run(words, Terminal(output, output, io.StringIO())), output.getvalue()
 
@@ -89,7 +134,7 @@ def run_on_sample(verb: str, flags: Iterable[str], terminal: Terminal) -> int:
         (directory,) = unpack(ONE_NODE, Path(folder))
         if verb != "check":
             asyncio.run(take_over())
-        return run(["takeover", verb, f"--log-dirs={directory}", *flags], terminal)
+        return run(["takeover", verb, f"--log-dirs={directory}", f"--set={KEEPS_ALL}", *flags], terminal)
 
 
 class Nodes:

@@ -16,7 +16,7 @@ from tests.takeover.kafka_files import ONE_NODE, command, unpack
 
 pytestmark = pytest.mark.linux
 
-ASKED = {"KAFKA_TAKEOVER_ENABLE": "true"}
+ASKED = {"KAFKA_TAKEOVER_ENABLE": "true", "KAFKA_LOG_RETENTION_MS": "-1"}
 KRAFT = {
     "KAFKA_NODE_ID": "1",
     "KAFKA_PROCESS_ROLES": "broker,controller",
@@ -41,6 +41,11 @@ def test_the_refusal_names_the_variable_that_takes_over(variables, volume: Path,
         node_config(node_of(tmp_path, variables).start)
     takeover = dry_run(config_before_takeover(node_of(tmp_path, variables | ASKED).start), "").takeover
     assert [each.path for each in takeover.directories] == [volume]
+
+
+def test_an_empty_volume_is_refused_with_the_way_to_a_detached_one(tmp_path: Path) -> None:
+    with pytest.raises(FormatError, match="Do not prune: find it with `docker volume ls"):
+        node_config(node_of(tmp_path, KRAFT | ASKED).start)
 
 
 def test_the_dry_run_reads_the_containers_variables(volume: Path, tmp_path: Path, monkeypatch) -> None:

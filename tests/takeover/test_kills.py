@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from kraft.server.config.taken_over import DRAFT_FOLDER, OWN_FOLDER
+from kraft.server.takeover.space import LINK_TRIAL
 from kraft.server.takeover.way_back import RELEASED_FOLDER
 from tests.takeover.kafka_files import ONE_NODE, command, digests, largest_log, unpack
 
@@ -69,15 +70,25 @@ def test_a_takeover_is_killed_at_each_step(attempt: Attempt, is_thorough: bool, 
             if directory / ".lock" not in names[directory]:
                 (directory / ".lock").unlink()
         assert attempt("run", directories, step)[0] == "killed"
-        assert digests(*directories) == kafkas, changes[step - 1]
+        found = {path: it for path, it in digests(*directories).items() if path.name != LINK_TRIAL}
+        assert found == kafkas, changes[step - 1]
         for directory in directories:  # Kafka would stop at any other folder
             added = {each.name for each in {*directory.iterdir()} - names[directory]}
-            assert added <= {OWN_FOLDER, DRAFT_FOLDER, ".lock"}
+            assert added <= {OWN_FOLDER, DRAFT_FOLDER, ".lock", LINK_TRIAL}
         renamed.add(sum((each / OWN_FOLDER).exists() for each in directories))
         assert attempt("run", directories)[0] == "done", changes[step - 1]
+        assert not any((each / LINK_TRIAL).exists() for each in directories)
         assert own_segments(directories) == whole, changes[step - 1]
     assert renamed >= {0, 1}
     assert digests(*directories) == kafkas
+
+
+def test_a_release_needs_no_space(attempt: Attempt, tmp_path: Path) -> None:
+    directories = two_disks(tmp_path)
+    assert attempt("run", directories)[0] == "done"
+    outcome, changes = attempt("release", directories)
+    assert outcome == "done"
+    assert {each.split()[0] for each in changes} == {"os.rename", "os.remove", "os.rmdir", "os.link"}
 
 
 @pytest.mark.parametrize("verb", ["release", "discard"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from pathlib import Path
 from uuid import UUID
 
@@ -16,7 +17,9 @@ from logstore.disk.storage import LocalStorage
 from logstore.log import Log
 from logstore.producers.producers import ProducerState
 from logstore.producers.snapshots import decode_snapshot, encode_snapshot
+from logstore.segments.aborted import AbortedTransactions
 from logstore.steps import run
+from tests.takeover.kafka_files import ONE_NODE, unpack
 
 
 def batches(*offsets: int) -> bytes:
@@ -93,3 +96,28 @@ def test_only_a_snapshot_behind_the_compacted_part_keeps_an_open_transaction(tmp
     own = linked(tmp_path, {0: batches(0), 1: batches(1)}, cleaned_to=1)
     snapshots = [decode_snapshot(each.read_bytes()) for each in sorted(own.glob("*.snapshot"))]
     assert [state.transaction_start for (state,) in snapshots] == [None, 0]
+
+
+def test_a_segment_without_its_indexes_is_searched_for_aborts(tmp_path: Path) -> None:
+    def aborted(folder: Path, state: str) -> set[int]:
+        own = tmp_path / f"{folder.name} {state}"
+        log = examine_log(folder)
+        link_log(log, UUID(int=1), own, fills_gaps=True)
+        opened(own, log.end, clean=True).close(clean=True)
+        stored = (AbortedTransactions.load(LocalStorage(), str(own), each.base) for each in log.segments)
+        return {
+            header.base_offset
+            for each in chain.from_iterable(stored)
+            for segment in log.segments
+            for _, header in headers(segment.path.read_bytes()[: segment.whole_size])
+            if header.producer_id == each.producer_id
+            and each.first_offset <= header.base_offset < each.last_offset
+        }
+
+    (directory,) = unpack(ONE_NODE, tmp_path)
+    folders = {each.parent for each in directory.glob("[!_]*/*.txnindex") if each.stat().st_size}
+    of_kafka = {each: aborted(each, "with indexes") for each in folders}
+    for path in directory.glob("*/*index"):
+        path.unlink()
+    assert any(of_kafka.values())
+    assert {each: aborted(each, "without") for each in folders} == of_kafka

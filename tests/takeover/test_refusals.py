@@ -5,9 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import struct
-import subprocess
-import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 from zlib import crc32
@@ -15,21 +12,20 @@ from zlib import crc32
 import pytest
 
 from kafkawire.records import build_batch, headers
-from kraft.server.takeover import building
-from tests.takeover.kafka_files import ONE_NODE, command, digests, kafkas_view, largest_log, unpack
+from kraft.server.takeover import space
+from tests.takeover.kafka_files import (
+    ONE_NODE,
+    assert_refused,
+    command,
+    kafkas_view,
+    largest_log,
+    unpack,
+)
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
     return unpack(ONE_NODE, tmp_path)[0]
-
-
-def assert_refused(directories: list[Path], reason: str, *flags: str) -> None:
-    before = digests(*directories, with_own=True)
-    status, output = command("check", directories, *flags)
-    assert (status, len(output.splitlines())) == (1, 1), output
-    assert reason in output
-    assert digests(*directories, with_own=True) == before
 
 
 def last_metadata(directory: Path) -> Path:
@@ -128,15 +124,8 @@ def test_the_directories_must_be_of_one_node(directory: Path, tmp_path: Path) ->
     assert_refused([directory, tmp_path / "other"], "belong to different clusters")
 
 
-def test_the_default_retention_must_not_delete_what_kafka_has_kept(directory: Path) -> None:
-    in_a_month = time.time() + 30 * 86_400
-    os.utime(directory / "replication-offset-checkpoint", (in_a_month, in_a_month))
-    assert_refused([directory], "default retention of 7 days would delete them")
-    assert command("check", [directory], "--set=log.retention.hours=168")[0] == 0
-
-
 def test_the_disk_must_have_room(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(building, "_SPARE_BYTES", 1 << 60)
+    monkeypatch.setattr(space, "_SPARE_BYTES", 1 << 60)
     assert_refused([directory], "Free some space")
 
 
@@ -145,14 +134,3 @@ def test_the_refusal_of_another_owners_files_names_the_user(directory: Path, mon
     monkeypatch.setattr(os, "access", lambda path, _: Path(path).suffix != ".log")
     monkeypatch.setattr(os, "geteuid", lambda: owner.st_uid + 1)
     assert_refused([directory], f'user: "{owner.st_uid}:{owner.st_gid}"')
-
-
-@pytest.mark.cluster
-def test_kafka_must_have_stopped(directory: Path) -> None:
-    as_java = (
-        "import fcntl, sys; fcntl.lockf(lock := open('.lock', 'w'), fcntl.LOCK_EX); print(); sys.stdin.read()"
-    )
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen([sys.executable, "-uc", as_java], cwd=directory, **pipes) as kafka:
-        kafka.stdout.readline()
-        assert_refused([directory], "Kafka still runs")

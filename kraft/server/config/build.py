@@ -42,7 +42,9 @@ def build_config(
     _guard_secrets(reader)
     given = {name: setting for name, setting in reader.given.items() if name in reader.unread}
     keys = {name: key for name in given if (key := find_broker_key(name))}
-    of_plugins = [name for name in given if name not in keys and report_unknown(reader, name)]
+    reader.warnings += machine.kafkas_file or ()
+    report = partial(report_unknown, reader, as_kafka=machine.kafkas_file is not None)
+    of_plugins = [name for name in given if name not in keys and report(name)]
     membership = read_membership(reader)
     network = read_network(reader, membership, machine)
     own, secured = network.advertised_node_listener, is_secured(reader, network)

@@ -92,5 +92,7 @@ class MachineDefaults(NamedTuple):
     """Whether the node runs in place of Kafka's image, whose controllers admit brokers without a secret."""
     meets_in_zookeeper: bool = False
     """Whether further brokers may come at any time, and take their voters from among themselves."""
+    kafkas_file: tuple[str, ...] | None = None
+    """For a node that takes over, the warnings about Kafka's settings. Its file may have unknown keys."""
     node_passwords: Mapping[Role, Secret] = {}
     """The passwords for controllers and between brokers that an image's start script would put into JAAS."""

@@ -16,8 +16,11 @@ _SHARED_PREFIXES = {"kafka", "client", "metrics", "config"}
 """Prefixes that Kafka's keys share with the keys of plugins."""
 
 
-def report_unknown(reader: SettingsReader, name: str) -> bool:
-    """Record a mistake or a warning. Returns True if the key is kept as a plugin's."""
+def report_unknown(reader: SettingsReader, name: str, *, as_kafka: bool = False) -> bool:
+    """Record a mistake or a warning. Returns True if the key is kept as a plugin's.
+
+    `as_kafka` is for a file that Kafka has run with, and in which an unknown key has never had an effect.
+    """
     setting = reader.given[name]
     if setting.source is SettingSource.STRAY_VARIABLE:
         reader.warn(name, "ignored. Set KAFKA_NODE_ID too if Kafka's variables are meant for this node")
@@ -32,6 +35,8 @@ def report_unknown(reader: SettingsReader, name: str) -> bool:
         if near and not isinstance(limits, Unsupported):
             advice = f"Did you mean {prefix}{near.upper().replace('.', '_')}?"
         reader.warn(name, f"unknown setting, so the variable is ignored. {advice}")
+    elif as_kafka and setting.source is SettingSource.FILE:
+        reader.warn(name, f"unknown setting, ignored as in Kafka{f'. Did you mean {near}?' if near else ''}")
     elif name in TOPIC_KEYS:
         reader.refuse(name, _about_topic_key(TOPIC_KEYS[name], setting.text))
     elif setting.source is SettingSource.FILE and _may_be_of_plugin(name, near, known):

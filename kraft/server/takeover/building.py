@@ -12,7 +12,7 @@ import contextlib
 import os
 import shutil
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +28,7 @@ from kraft.server.quorum.storage.repair import QuorumContents, replace_files
 from kraft.server.quorum.storage.snapshots import Snapshot
 from kraft.server.takeover.directories import KafkaDirectory
 from kraft.server.takeover.fingerprints import describe_files, fingerprint_of, read_record, write_record
-from kraft.server.takeover.linking import link_log, needed_space
+from kraft.server.takeover.linking import link_log
 from kraft.server.takeover.logs import KafkaLog
 from kraft.server.takeover.model import TakeoverError
 from kraft.server.takeover.planning import Plan
@@ -48,8 +48,6 @@ from metadata.image import MetadataImage
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL
 
 _FEW_LOGS: Final = 50
-_SPARE_BYTES: Final = 4 << 20
-"""For the metadata and the checkpoints of a directory."""
 
 
 class Takeover(msgspec.Struct, frozen=True):
@@ -63,24 +61,15 @@ class Takeover(msgspec.Struct, frozen=True):
     image: MetadataImage
 
 
-def space_for(directory: KafkaDirectory) -> int:
-    """The bytes that the node's files need in a directory, at most."""
-    return _SPARE_BYTES + sum(map(needed_space, directory.logs))
-
-
-def check_space(directories: Sequence[KafkaDirectory]) -> None:
-    """Raise TakeoverError if a disk has no room for the drafts of all its directories. Raises OSError."""
-    needed: dict[int, int] = {}
-    for directory in directories:
-        path = next(each for each in (directory.path, *directory.path.absolute().parents) if each.exists())
-        device = path.stat().st_dev
-        needed[device] = needed.get(device, 0) + space_for(directory)
-        _, free = LocalStorage().space(str(path))
-        if 0 <= free < needed[device]:
-            raise TakeoverError(
-                f"{directory.path}: the takeover needs {needed[device] >> 20} MiB, and {free >> 20} MiB are "
-                "free. Free some space on that disk."
-            )
+@contextlib.contextmanager
+def exclusively(directories: Sequence[Path]) -> Iterator[None]:
+    """Let any other takeover, release or discard wait. Creates missing directories. Raises OSError."""
+    with contextlib.ExitStack() as stack:
+        for directory in sorted({each.resolve() for each in directories}):
+            if not directory.is_dir():
+                directory.mkdir(parents=True, exist_ok=True)
+            stack.enter_context(files.locked_folder(directory))
+        yield
 
 
 def remove_drafts(directories: Sequence[Path]) -> None:

@@ -14,10 +14,11 @@ import msgspec
 from msgspec.structs import replace
 
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS
+from kraft.server.config.files import parse_properties
 from kraft.server.data_directories import LOCK_FILE
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
-from kraft.server.takeover.logs import LET_KAFKA_FINISH, KafkaLog, examine_log
-from kraft.server.takeover.model import TakeoverError
+from kraft.server.takeover.logs import LET_KAFKA_FINISH, KafkaLog, examine_live_log, examine_log
+from kraft.server.takeover.model import KafkaRunsError, TakeoverError
 from kraft.system import files, posix
 from logstore.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -51,48 +52,52 @@ class KafkaDirectory(msgspec.Struct, frozen=True):
     logs: tuple[KafkaLog, ...] = ()
     is_clean: bool = True
     """Whether Kafka has synced and closed all logs."""
-    stopped_ms: int = 0
-    """The time of Kafka's last checkpoint."""
 
 
 def read_identity(directory: Path) -> KafkaIdentity | None:
     """None if the directory is not formatted. Raises TakeoverError, OSError."""
     path = directory / META_PROPERTIES
     try:
-        lines = path.read_text("latin-1").splitlines()
+        text = path.read_text("latin-1")
     except (FileNotFoundError, NotADirectoryError):
         return None
-    values = dict(line.strip().partition("=")[::2] for line in lines if not line.startswith("#"))
+    values = {key: each.text for key, each in parse_properties(text, str(path)).items()}
     node_id = values.get("node.id") or values.get("broker.id") or ""
     if values.get("version") not in ("0", "1") or not node_id.isdecimal():
         raise TakeoverError(f"{path}: has no node id, or an unknown version. Restore the file from a backup.")
     return KafkaIdentity(int(node_id), values.get("cluster.id"), values["version"] == "0")
 
 
-def kafka_folders(directory: Path) -> Iterator[tuple[Path, str | None]]:
-    """Kafka's logs with the metadata log, each with its suffix, such as "delete". Raises OSError."""
+def partition_folders(directory: Path) -> Iterator[tuple[Path, str, str | None]]:
+    """The logs of partitions, each with its topic and its suffix, such as "delete". Raises OSError."""
     for name in sorted(os.listdir(directory)):
         parts = _LOG_FOLDER.fullmatch(name)
-        is_own = parts is not None and parts[1] == _METADATA_TOPIC and name != LOG_DIRECTORY
-        if parts is not None and not is_own and files.is_folder(directory / name):
-            yield directory / name, parts[2]
+        if parts is not None and parts[1] != _METADATA_TOPIC and files.is_folder(directory / name):
+            yield directory / name, parts[1], parts[2]
 
 
-def examine_directory(directory: Path) -> KafkaDirectory:
-    """Raises TakeoverError, OSError, StorageError."""
+def kafka_folders(directory: Path) -> list[Path]:
+    """Kafka's logs with the metadata log. Raises OSError."""
+    metadata = [directory / LOG_DIRECTORY] if files.is_folder(directory / LOG_DIRECTORY) else []
+    return sorted([*metadata, *(folder for folder, _, _ in partition_folders(directory))], key=str)
+
+
+def examine_directory(directory: Path, *, is_live: bool = False) -> KafkaDirectory:
+    """Raises TakeoverError, OSError, StorageError. With `is_live`, as if Kafka stopped cleanly now."""
     identity = read_identity(directory)
     if not files.exists(directory):
         return KafkaDirectory(directory, None)
     offsets = {name: read_offsets(LocalStorage(), str(directory), name) or {} for name in CHECKPOINTS}
-    logs = []
-    for folder, suffix in kafka_folders(directory):
-        if identity is None:
-            raise TakeoverError(
-                f"{directory}: has logs, but no {META_PROPERTIES}. Restore that file from a backup."
-            )
+    if identity is None and kafka_folders(directory):
+        raise TakeoverError(
+            f"{directory}: has logs, but no {META_PROPERTIES}. Restore that file from a backup, or let Kafka "
+            "write it anew, and stop Kafka again."
+        )
+    logs, examine = [], examine_live_log if is_live else examine_log
+    for folder, _, suffix in partition_folders(directory):
         if suffix == "future":
             raise TakeoverError(f"{folder}: a move between log directories is unfinished. {LET_KAFKA_FINISH}")
-        if suffix is None and folder.name != LOG_DIRECTORY and (log := examine_log(folder)) is not None:
+        if suffix is None and (log := examine(folder)) is not None:
             known = {name: offsets[name].get((log.topic, log.partition), 0) for name in CHECKPOINTS}
             # Kafka ignores a stale offset of the cleaner, which never touches the last segment.
             cleaned_to = known[CLEANED_OFFSETS] if known[CLEANED_OFFSETS] <= log.segments[-1].base else 0
@@ -105,9 +110,8 @@ def examine_directory(directory: Path) -> KafkaDirectory:
                     cleaned_to=cleaned_to,
                 )
             )
-    stopped_ms = max(LocalStorage().modified_ms(f"{directory}/{name}") or 0 for name in CHECKPOINTS)
-    is_clean = not logs or files.exists(directory / CLEAN_SHUTDOWN)
-    return KafkaDirectory(directory, identity, tuple(logs), is_clean, stopped_ms)
+    is_clean = is_live or not logs or files.exists(directory / CLEAN_SHUTDOWN)
+    return KafkaDirectory(directory, identity, tuple(logs), is_clean)
 
 
 def lock_out_kafka(directory: Path, *, create: bool) -> None:
@@ -131,19 +135,24 @@ def lock_out_kafka(directory: Path, *, create: bool) -> None:
         os.close(descriptor)
         if error.errno not in (errno.EAGAIN, errno.EACCES):
             raise
-        raise TakeoverError(f"{directory}: Kafka still runs on this directory. Stop Kafka first.") from None
+        raise KafkaRunsError(f"{directory}: Kafka still runs on this directory. Stop Kafka first.") from None
+
+
+def nearest_existing(path: Path) -> Path:
+    """The path, or the folder in which it would be created."""
+    return next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
 
 
 def check_permissions(directory: KafkaDirectory) -> None:
     """Raise TakeoverError unless this user may create a folder, and link and open each segment."""
-    existing = next(each for each in (directory.path, *directory.path.absolute().parents) if each.exists())
-    for path in (existing, *(each.path for log in directory.logs for each in log.segments)):
-        if not os.access(path, os.R_OK | os.W_OK):
+    segments = (each.path for log in directory.logs for each in log.segments)
+    for path in (nearest_existing(directory.path), *segments):
+        if not os.access(path, os.R_OK | os.W_OK) and files.exists(path):  # a running Kafka deletes segments
             raise _no_permission(path)
 
 
 def _no_permission(path: Path) -> TakeoverError:
-    visible = next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
+    visible = nearest_existing(path)
     if posix.os.statvfs(visible).f_flag & posix.os.ST_RDONLY:
         return TakeoverError(f"{path}: is on a read-only file system. Mount it writable.")
     owner = visible.stat()

@@ -1,4 +1,4 @@
-"""Examines all directories of one node, and compares them with a plan. Changes nothing."""
+"""Examines all directories of one node, and compares them with a plan. Leaves them as they were."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
-from kraft.server.data_directories import directories_of
+from kraft.server.data_directories import directories_of, is_same_cluster
 from kraft.server.quorum.identity import listed
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
-from kraft.server.takeover.building import Takeover, check_space
+from kraft.server.takeover.building import Takeover, exclusively
 from kraft.server.takeover.directories import (
     KafkaDirectory,
     check_permissions,
@@ -27,22 +27,25 @@ from kraft.server.takeover.exchange import voters_of
 from kraft.server.takeover.fingerprints import fingerprint_of
 from kraft.server.takeover.logs import KafkaLog
 from kraft.server.takeover.metadata_log import MetadataCopy, read_metadata_log
-from kraft.server.takeover.model import TakeoverError
+from kraft.server.takeover.model import KafkaRunsError, TakeoverError
 from kraft.server.takeover.offers import Offer, OfferedLog
 from kraft.server.takeover.partitions import check_epoch
 from kraft.server.takeover.planning import Plan
+from kraft.server.takeover.space import Disk, measure_disks
 from kraft.system import files
 from logstore.checkpoints import CLEAN_SHUTDOWN
-from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, ConfigSource, resolve
 from metadata.configs.takeover_keys import TAKE_OVER, WITHOUT_NODES
-from metadata.image import ConfigResource, MetadataImage
-from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
+from metadata.image import MetadataImage
+from metadata.records import Endpoint, PeerEndpoint
 from metadata.snapshot import decode_snapshot
 
 _SESSION_SECONDS: Final = 45.0
 """The wait for the session of a killed broker to expire in ZooKeeper, which takes 18 s by default."""
-_RETENTION_SLACK_MS: Final = 3_600_000
-"""Kafka looks for expired segments every five minutes by default."""
+_DETACHED_VOLUME: Final = (
+    "If Kafka's image kept the data in an anonymous volume, the change of the image has detached it. "
+    "Do not prune: find it with `docker volume ls --filter dangling=true`, and mount it by its name; see "
+    "docs/takeover.md. "
+)
 
 
 class Examination(msgspec.Struct, frozen=True):
@@ -54,35 +57,42 @@ class Examination(msgspec.Struct, frozen=True):
     fingerprints: dict[Path, str]
     offer: Offer
     without: frozenset[int]
+    disks: Sequence[Disk]
+    is_live: bool
+    """Whether Kafka still runs, which only a dry run accepts."""
 
 
 def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examination:
     """Raises TakeoverError, OSError, StorageError. A dry run reads all metadata within the node's reach."""
     paths, without = [Path(each) for each in directories_of(config)], _left_out(config)
-    for path in paths:
+    is_live = is_dry_run and does_kafka_run(paths)
+    for path in () if is_live else paths:
         lock_out_kafka(path, create=False)
-    fingerprints = {path: fingerprint_of(path) for path in paths}
-    directories = [examine_directory(path) for path in paths]
+    fingerprints = {} if is_dry_run else {path: fingerprint_of(path) for path in paths}
+    directories = [examine_directory(path, is_live=is_live) for path in paths]
     for directory in directories:
         check_permissions(directory)
     _check_owners(config, directories)
     _check_places(config, directories)
-    check_space(directories)
     cluster_id = next((it.identity.cluster_id for it in directories if it.identity), None)
     copy = None
     if config.node_id not in without:
         copy = _read_metadata(config, directories, zookeeper, cluster_id, without, is_dry_run=is_dry_run)
+    is_live = is_live or bool(copy and copy.metadata.running_brokers)
     cluster_id = cluster_id or (copy.metadata.cluster_id if copy else config.cluster.cluster_id)
     if cluster_id is None or not (zookeeper or any(each.identity for each in directories)):
         raise TakeoverError(
-            f"{paths[0]}: holds no data of Apache Kafka. Correct log.dirs. To start this node empty, leave "
+            f"{paths[0]}: holds no data of Apache Kafka. Correct log.dirs. "
+            f"{_DETACHED_VOLUME if config.network.is_in_container else ''}To start this node empty, leave "
             f"out --take-over or {TAKE_OVER}, and name the node in {WITHOUT_NODES} on the others."
         )
-    if config.cluster.cluster_id not in (None, cluster_id):
+    if not is_same_cluster(config.cluster.cluster_id or cluster_id, cluster_id):
         raise TakeoverError(
             f"{paths[0]}: belongs to cluster {cluster_id}, not to {config.cluster.cluster_id}. "
             "Correct or remove cluster.id."
         )
+    with exclusively([] if is_live else [each.path for each in directories if each.logs]):
+        disks = measure_disks(config, directories, tries_links=not is_live)
     network = config.network
     offer = Offer(
         config.node_id,
@@ -93,7 +103,17 @@ def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examinat
         tuple(Endpoint(name, *address) for name, address in network.advertised_listeners),
         config.rack,
     )
-    return Examination(config, cluster_id, directories, fingerprints, offer, without)
+    return Examination(config, cluster_id, directories, fingerprints, offer, without, disks, is_live)
+
+
+def does_kafka_run(directories: Sequence[Path]) -> bool:
+    """Whether Kafka has locked one of the directories. Raises OSError."""
+    try:
+        for path in directories:
+            lock_out_kafka(path, create=False)
+    except KafkaRunsError:
+        return True
+    return False
 
 
 def _left_out(config: NodeConfig) -> frozenset[int]:
@@ -169,7 +189,7 @@ def _read_metadata(
             f"{used[0].path}: Kafka has kept its topics and settings in ZooKeeper. "
             "Start that ZooKeeper, and set zookeeper.connect."
         )
-    copy = _read_zookeeper(zookeeper, 0 if is_dry_run else _SESSION_SECONDS)
+    copy = _read_zookeeper(zookeeper, awaits_stop=not is_dry_run)
     if cluster_id not in (None, copy.metadata.cluster_id):
         raise TakeoverError(
             f"{used[0].path} belongs to cluster {cluster_id}, and the ZooKeeper at {zookeeper} to "
@@ -178,11 +198,11 @@ def _read_metadata(
     return copy
 
 
-def _read_zookeeper(connect: str, patience: float) -> MetadataCopy:
+def _read_zookeeper(connect: str, *, awaits_stop: bool) -> MetadataCopy:
     from kraft.server.takeover.zookeeper import read_zookeeper
 
-    deadline, waited_for = time.monotonic() + patience, ""
-    while (metadata := read_zookeeper(connect)).running_brokers:
+    deadline, waited_for = time.monotonic() + _SESSION_SECONDS, ""
+    while (metadata := read_zookeeper(connect)).running_brokers and awaits_stop:
         brokers = listed(metadata.running_brokers)
         if time.monotonic() >= deadline:
             raise TakeoverError(
@@ -216,7 +236,6 @@ def follow(found: Examination, plan: Plan) -> Takeover:
         for log in directory.logs:
             kafkas_epoch = image.topics.by_name[log.topic].partitions[log.partition].leader_epoch - 1
             check_epoch(log.folder.name, config.node_id, log.last_epoch, kafkas_epoch)
-            _check_retention(log, directory.stopped_ms, config, image)
     return Takeover(config, found.cluster_id, directories, found.fingerprints, plan, image)
 
 
@@ -227,27 +246,3 @@ def _is_assigned(log: KafkaLog, image: MetadataImage, node_id: int) -> bool:
     if topic is None or partition is None:
         return False
     return node_id in partition.replicas and log.topic_id in (None, topic.topic_id)
-
-
-def _check_retention(log: KafkaLog, stopped_ms: int, config: NodeConfig, image: MetadataImage) -> None:
-    """Refuse to delete by the default retention what Kafka has kept for longer.
-
-    Kafka's `server.properties` is not among its data. An old segment shows that the file had a longer
-    retention, which the user has not given to this node.
-    """
-    oldest = next((each for each in log.segments if each.last and each.end > log.start), None)
-    if oldest is None or oldest.last is None:
-        return
-    age_ms = stopped_ms - max(oldest.modified_ms, oldest.last.max_timestamp)
-    default = TOPIC_KEYS["retention.ms"].default
-    if not isinstance(default, int) or age_ms <= default + _RETENTION_SLACK_MS:
-        return
-    own = image.configs.of(ConfigResource(ConfigResourceType.BROKER, str(config.node_id)))
-    layers = ConfigLayers(image.configs.topic(log.topic), own, image.configs.cluster_defaults, config.static)
-    retention, policy = (resolve(TOPIC_KEYS[name], layers) for name in ("retention.ms", "cleanup.policy"))
-    if retention.source is ConfigSource.DEFAULT_CONFIG and "delete" in (policy.text or ""):
-        raise TakeoverError(
-            f"{log.folder}: Kafka has kept its records for {age_ms // 86_400_000} days, and this node's "
-            "default retention of 7 days would delete them. Set log.retention.ms and log.cleanup.policy as "
-            "Kafka had them; -1 keeps all records."
-        )

@@ -1,4 +1,4 @@
-"""Describes Kafka's files at the takeover, so that a later start can tell whether Kafka has run again.
+"""Describes Kafka's files at the takeover, so that a later start can tell whether Kafka has changed a log.
 
 Kafka appends to its active segments, which are closed segments of the node's logs. The description holds no
 times and no inodes, so it stays true when the volume is copied or gets another owner.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+from collections.abc import Iterable
 from pathlib import Path
 from uuid import UUID
 
@@ -15,7 +16,7 @@ import msgspec
 
 from kafkawire.records import BatchHeader
 from kraft.server.config.taken_over import KAFKA_FILES
-from kraft.server.takeover.directories import KafkaDirectory, kafka_folders
+from kraft.server.takeover.directories import KafkaDirectory, kafka_folders, partition_folders
 from kraft.server.takeover.logs import segment_files
 from kraft.server.takeover.model import TakeoverError
 from logstore.checkpoints import CLEAN_SHUTDOWN, LEADER_EPOCHS
@@ -32,22 +33,42 @@ class SharedEnd(msgspec.Struct, frozen=True, array_like=True):
 
 
 class KafkaFiles(msgspec.Struct, frozen=True):
-    """The content of KAFKA_FILES. `size` is the bytes of Kafka's segments."""
+    """The content of KAFKA_FILES. `size` is the bytes of Kafka's segments.
+
+    The record of release 0.20.0 lacks the digest `of_partitions`.
+    """
 
     metadata_id: UUID
     fingerprint: str
     size: int
     ends: tuple[SharedEnd, ...]
-    is_releasing: bool = False
+    of_partitions: str | None = None
+
+    def describes(self, directory: Path) -> bool:
+        """Whether the logs of Kafka's partitions are as the takeover has found them. Raises OSError."""
+        if self.of_partitions is None:
+            return fingerprint_of(directory) == self.fingerprint
+        return _digest_of_partitions(directory) == self.of_partitions
 
 
 def fingerprint_of(directory: Path) -> str:
-    """A digest that each start of Kafka changes, if that start can have touched a segment. Raises OSError.
+    """A digest that each start of Kafka changes. Raises OSError.
 
     A start removes the marker of the clean stop, begins new leader epochs, and appends to the metadata log.
     """
-    digest = hashlib.sha256(_content(directory / CLEAN_SHUTDOWN))
-    for folder, _ in kafka_folders(directory) if directory.exists() else ():
+    return _digest(
+        _content(directory / CLEAN_SHUTDOWN), kafka_folders(directory) if directory.exists() else ()
+    )
+
+
+def _digest_of_partitions(directory: Path) -> str:
+    """Omits what the node does not share. Even a failed start of Kafka appends to the metadata log."""
+    return _digest(b"", (folder for folder, _, _ in partition_folders(directory)))
+
+
+def _digest(first: bytes, folders: Iterable[Path]) -> str:
+    digest = hashlib.sha256(first)
+    for folder in folders:
         sizes = [(base, path.stat().st_size) for base, path in segment_files(folder).items()]
         digest.update(f"{folder.name} {sizes}".encode() + _content(folder / LEADER_EPOCHS))
     return digest.hexdigest()
@@ -61,7 +82,7 @@ def _content(path: Path) -> bytes:
 
 def size_of_segments(directory: Path) -> int:
     """The bytes of all of Kafka's segments in a directory. Raises OSError."""
-    folders = (folder for folder, _ in kafka_folders(directory))
+    folders = kafka_folders(directory)
     return sum(path.stat().st_size for folder in folders for path in segment_files(folder).values())
 
 
@@ -72,7 +93,8 @@ def describe_files(directory: KafkaDirectory, fingerprint: str, metadata_id: UUI
         segment = next((each for each in reversed(log.segments) if each.last), None)
         if segment is not None and segment.last is not None:
             ends.append(SharedEnd(log.folder.name, segment.path.name, segment.whole_size, segment.last))
-    return KafkaFiles(metadata_id, fingerprint, size_of_segments(directory.path), tuple(ends))
+    size, of_partitions = size_of_segments(directory.path), _digest_of_partitions(directory.path)
+    return KafkaFiles(metadata_id, fingerprint, size, tuple(ends), of_partitions)
 
 
 def write_record(folder: Path, record: KafkaFiles) -> None:

@@ -29,7 +29,8 @@ from crc32c import crc32c
 
 from kafkawire.batches.rewriter import placeholder_at
 from kraft.server.broker.disks.partition_metadata import write_topic_id
-from kraft.server.takeover.logs import KafkaLog, KafkaSegment
+from kraft.server.takeover.logs import KafkaLog, KafkaSegment, is_closed_index
+from kraft.system import files
 from logstore.checkpoints import LEADER_EPOCHS, epochs_text
 from logstore.disk.files import (
     ABORTED_CHECKSUM,
@@ -45,6 +46,7 @@ from logstore.disk.files import (
 from logstore.disk.storage import BLOCK, LocalStorage
 from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.producers.snapshots import CorruptSnapshotError, decode_snapshot, encode_snapshot
+from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY
 from logstore.segments.scan import MAX_SPAN
 
@@ -101,34 +103,36 @@ def _copy_whole_batches(segment: KafkaSegment, folder: Path) -> None:
     _copy_aborted(segment.path, folder / segment.path.name)
 
 
-def _link_segment(segment: KafkaSegment, folder: Path) -> None:
-    source, target = segment.path, folder / segment.path.name
+def try_link(source: Path, target: Path) -> bool:
+    """Create a hard link. False if the file system has none for these two paths. Raises OSError."""
     try:
         os.link(source.resolve() if source.is_symlink() else source, target)
     except OSError as error:
         if error.errno not in _CANNOT_LINK:
             raise
+        return False
+    return True
+
+
+def _link_segment(segment: KafkaSegment, folder: Path) -> None:
+    source, target = segment.path, folder / segment.path.name
+    if not try_link(source, target):
         shutil.copy2(source, target)
-    if all(_is_closed(source.with_suffix(suffix), size) for suffix, size in _ENTRY_SIZES.items()):
+    if all(is_closed_index(source.with_suffix(suffix), size) for suffix, size in _ENTRY_SIZES.items()):
         for suffix in _ENTRY_SIZES:
             shutil.copyfile(source.with_suffix(suffix), target.with_suffix(suffix))
     _copy_aborted(source, target)
 
 
 def _copy_aborted(source: Path, target: Path) -> None:
+    """A missing transaction index means "no aborts" only beside an offset index (Kafka's `LogLoader`)."""
+    if not files.exists(source.with_suffix(OFFSET_INDEX)):
+        target.with_suffix(ABORTED_INDEX).write_bytes(AbortedTransactions(is_lost=True).encode())
+        return
     with contextlib.suppress(FileNotFoundError):
         if aborted := source.with_suffix(ABORTED_INDEX).read_bytes():
             target.with_suffix(ABORTED_INDEX).write_bytes(aborted)
             target.with_suffix(ABORTED_CHECKSUM).write_bytes(crc32c(aborted).to_bytes(4))
-
-
-def _is_closed(index: Path, entry_size: int) -> bool:
-    """Whether the index exists without the zeros that follow its entries until Kafka closes it."""
-    with contextlib.suppress(FileNotFoundError), index.open("rb") as file:
-        size = file.seek(0, os.SEEK_END)
-        file.seek(max(0, size - entry_size))
-        return not size or any(file.read())
-    return False
 
 
 def _fill(log: KafkaLog, gap: range, folder: Path) -> None:

@@ -5,19 +5,21 @@ from __future__ import annotations
 import contextlib
 import os
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 from uuid import UUID
 from zlib import crc32
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, read_header
 from kraft.server.broker.disks.partition_metadata import read_topic_id
 from kraft.server.takeover.model import TakeoverError
+from kraft.system import files
 from logstore.checkpoints import read_epochs
 from logstore.disk.files import LOG, OFFSET_INDEX, SWAP, offset_in_name
 from logstore.disk.storage import LocalFile, LocalStorage
@@ -25,7 +27,10 @@ from logstore.epochs import EpochStart
 from logstore.segments.index import OFFSET_ENTRY
 from logstore.segments.scan import in_order, scan_headers, scan_valid
 
-LET_KAFKA_FINISH: Final = "Start Kafka, let it finish, and stop it cleanly."
+T = TypeVar("T")
+
+LET_KAFKA_FINISH: Final = "Let Kafka run until it has finished, and stop it cleanly."
+_LIVE_ATTEMPTS: Final = 5
 _MAGIC_AT: Final = 16
 _OLD_PREFIX: Final = 17
 """Bytes up to the magic byte, which all message formats have in the same place."""
@@ -43,6 +48,8 @@ class KafkaSegment(msgspec.Struct, frozen=True):
     is_sparse: bool
     """Whether the examined batches show that compaction has removed records."""
     modified_ms: int
+    first_ms: int
+    """The timestamp of the first batch; -1 without one."""
 
     @property
     def is_whole(self) -> bool:
@@ -69,6 +76,25 @@ class KafkaLog(msgspec.Struct, frozen=True):
     @property
     def end(self) -> int:
         return self.segments[-1].end
+
+    @property
+    def size(self) -> int:
+        return sum(each.whole_size for each in self.segments)
+
+    @property
+    def first_ms(self) -> int:
+        """The timestamp of the first batch; -1 without one."""
+        return next((each.first_ms for each in self.segments if each.last), -1)
+
+    @property
+    def last_ms(self) -> int:
+        """The timestamp of the last batch; -1 without one."""
+        return next((each.last.largest_timestamp for each in reversed(self.segments) if each.last), -1)
+
+    @property
+    def is_compacted(self) -> bool:
+        """Whether anything shows that the log was ever compacted."""
+        return self.cleaned_to > 0 or any(each.is_sparse for each in self.segments)
 
     @property
     def last_epoch(self) -> int:
@@ -98,13 +124,31 @@ def segment_files(folder: Path) -> dict[int, Path]:
 
 def examine_log(folder: Path) -> KafkaLog | None:
     """None for a folder without segments. Raises TakeoverError, OSError, StorageError."""
-    small_size = 0
-    for entry in folder.iterdir():
-        if entry.name.endswith(SWAP):
-            raise TakeoverError(f"{entry}: a compaction is unfinished. {LET_KAFKA_FINISH}")
-        if LOG not in entry.name:
-            small_size += _size_on_disk(entry.stat())
-    segments = tuple(_examine_segment(*each) for each in segment_files(folder).items())
+    if swap := next((name for name in os.listdir(folder) if name.endswith(SWAP)), None):
+        raise TakeoverError(f"{folder / swap}: a compaction is unfinished. {LET_KAFKA_FINISH}")
+    return _outline(folder)
+
+
+def examine_live_log(folder: Path) -> KafkaLog | None:
+    """As `examine_log`, while Kafka deletes files and appends. A clean stop will leave whole segments."""
+    log = despite_deletions(lambda it: _outline(it) if files.exists(it) else None, folder)
+    if log is None:
+        return None
+    last = replace(log.segments[-1], size=log.segments[-1].whole_size)
+    return replace(log, segments=(*log.segments[:-1], last))
+
+
+def despite_deletions(read: Callable[[Path], T], folder: Path) -> T:
+    """Read a log's folder, and begin again if a running Kafka deletes a file meanwhile."""
+    for _ in range(_LIVE_ATTEMPTS - 1):
+        with contextlib.suppress(FileNotFoundError):
+            return read(folder)
+    return read(folder)
+
+
+def _outline(folder: Path) -> KafkaLog | None:
+    small_size = sum(_size_on_disk(each.stat()) for each in folder.iterdir() if LOG not in each.name)
+    segments = tuple(examine_segment(*each) for each in segment_files(folder).items())
     if not segments:
         return None
     storage, (topic, _, partition) = LocalStorage(), folder.name.rpartition("-")
@@ -125,7 +169,8 @@ def _size_on_disk(status: os.stat_result) -> int:
     return min(status.st_size, 512 * getattr(status, "st_blocks", status.st_size))
 
 
-def _examine_segment(base: int, path: Path) -> KafkaSegment:
+def examine_segment(base: int, path: Path) -> KafkaSegment:
+    """Raises TakeoverError, OSError, StorageError."""
     with reading(path) as file:
         size = file.size()
         indexed = _last_indexed_position(path.with_suffix(OFFSET_INDEX))
@@ -145,7 +190,8 @@ def _examine_segment(base: int, path: Path) -> KafkaSegment:
         or any(each.next_offset < following.base_offset for each, following in pairwise(tail.headers))
     )
     end = base if last is None else last.next_offset
-    return KafkaSegment(path, base, size, tail.end, end, last, is_sparse, path.stat().st_mtime_ns // 10**6)
+    modified_ms, first_ms = path.stat().st_mtime_ns // 10**6, -1 if first is None else first.largest_timestamp
+    return KafkaSegment(path, base, size, tail.end, end, last, is_sparse, modified_ms, first_ms)
 
 
 class _Tail(msgspec.Struct):
@@ -165,6 +211,15 @@ def _scan(file: LocalFile, base: int, position: int, size: int) -> _Tail:
     if tail.headers and not any(scan_valid(file, tail.end - tail.headers[-1].size, tail.end)):
         tail.end -= tail.headers.pop().size
     return tail
+
+
+def is_closed_index(index: Path, entry_size: int) -> bool:
+    """Whether the index exists without the zeros that follow its entries until Kafka closes it."""
+    with contextlib.suppress(FileNotFoundError), index.open("rb") as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(0, size - entry_size))
+        return not size or any(file.read())
+    return False
 
 
 def _last_indexed_position(path: Path) -> int:

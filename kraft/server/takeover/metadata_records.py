@@ -31,8 +31,8 @@ _FRAME_VERSION: Final = 1
 _DOUBLE: Final = Struct(">d")
 _BEGIN, _END, _ABORT = 23, 24, 25
 """The types that frame a transaction of the controller (KIP-868)."""
-_WITHOUT_EFFECT: Final = {0: 4, 1: 0, 7: 0, 8: 0, 12: 0, 16: 0, 17: 3, 20: 0, 27: 0, 29: 0}
-"""The highest version of each type about nodes and features. The new nodes register themselves."""
+_WITHOUT_EFFECT: Final = {0: 4, 1: 0, 7: 0, 8: 0, 16: 0, 17: 3, 20: 0, 27: 0, 29: 0}
+"""The highest version of each type about nodes. The new nodes register themselves."""
 _CHANGED_LISTS: Final = {
     0: "isr",
     2: "replicas",
@@ -63,6 +63,7 @@ class MetadataReplay:
         self._quotas: dict[tuple[tuple[QuotaEntityPart, ...], str], float] = {}
         self._tokens: set[str] = set()
         self._next_producer_id = 0
+        self._features: dict[str, int] = {}
         self._transaction: list[Callable[[], None]] | None = None
         self.is_migrating = False
         self._types: dict[int, tuple[int, Callable[[FieldReader, int], None]]] = {
@@ -73,6 +74,7 @@ class MetadataReplay:
             9: (0, self._topic_removal),
             10: (0, self._token),
             11: (0, self._user),
+            12: (0, self._feature),
             14: (0, self._quota),
             15: (0, self._producer_ids),
             18: (0, self._acl),
@@ -117,6 +119,7 @@ class MetadataReplay:
             tuple(self._users.values()),
             tuple(ClientQuotaRecord(*key, value) for key, value in self._quotas.items()),
             self._next_producer_id,
+            allows_streams_groups=self._features.get("streams.version", 0) > 0,
             dropped=(f"delegation tokens: {len(self._tokens)}",) if self._tokens else (),
         )
 
@@ -174,6 +177,10 @@ class MetadataReplay:
 
     def _user_removal(self, fields: FieldReader, _: int) -> None:
         self._users.pop((fields.string(), fields.int8()), None)
+
+    def _feature(self, fields: FieldReader, _: int) -> None:
+        name = fields.string()
+        self._features[name] = fields.int16()
 
     def _quota(self, fields: FieldReader, _: int) -> None:
         parts = []

@@ -18,6 +18,10 @@ class TakeoverError(Exception):
     """Prevents a takeover. The message is one line with the cause and the remedy."""
 
 
+class KafkaRunsError(TakeoverError):
+    """Kafka has not stopped yet."""
+
+
 class KafkaPartition(msgspec.Struct, frozen=True):
     """A partition's state at Kafka's stop. A partition that never had a leader has an empty `isr`."""
 
@@ -56,5 +60,6 @@ class KafkaMetadata(msgspec.Struct, frozen=True):
     """Kafka has given out no id from this one on."""
     running_brokers: tuple[int, ...] = ()
     """The brokers that still have a session in ZooKeeper."""
+    allows_streams_groups: bool = False
     dropped: tuple[str, ...] = ()
     """A phrase for each thing that the model has no place for, such as "2 delegation tokens"."""

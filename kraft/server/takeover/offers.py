@@ -34,7 +34,7 @@ class OfferedLog(msgspec.Struct, frozen=True, array_like=True):
             log.start,
             log.end,
             log.last_epoch,
-            log.cleaned_to > 0 or any(each.is_sparse for each in log.segments),
+            log.is_compacted,
             next((max(gap.start, log.start) for gap in log.gaps if gap.stop > log.start), None),
         )
 

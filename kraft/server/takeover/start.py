@@ -2,26 +2,36 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
+import time
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from kraft.process.clock import SystemClock
 from kraft.process.events import Events, configure_logging
 from kraft.server.config import NodeConfig
 from kraft.server.config.taken_over import is_taken_over
+from kraft.server.data_directories import directories_of
+from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
-from kraft.server.takeover.building import Takeover, build, finish_renames
+from kraft.server.takeover.building import Takeover, build, exclusively, finish_renames
 from kraft.server.takeover.directories import explaining_failures, lock_out_kafka
-from kraft.server.takeover.examination import Examination, examine, follow
+from kraft.server.takeover.examination import Examination, does_kafka_run, examine, follow
 from kraft.server.takeover.exchange import Exchange, voters_of
+from kraft.server.takeover.expiry import CHECK_HOLDS_MS, Expiry, first_expiry
 from kraft.server.takeover.model import TakeoverError
 from kraft.server.takeover.offers import Offer
 from kraft.server.takeover.planning import Plan, best_copy, check_voters, make_plan, needed_nodes
+from kraft.server.takeover.space import Disk
+from kraft.server.takeover.streams_groups import streams_groups
 from kraft.server.takeover.way_back import guard
-from kraft.system import files, loops
+from kraft.system import loops
+
+_LIVE_ATTEMPTS: Final = 10
+_LIVE_PAUSE: Final = 2.0
+"""Seconds in which Kafka creates the logs of a new topic."""
 
 
 class DryRun(NamedTuple):
@@ -30,6 +40,10 @@ class DryRun(NamedTuple):
     takeover: Takeover
     left_behind: Sequence[Path]
     awaited: frozenset[int]
+    disks: Sequence[Disk]
+    expiry: Expiry
+    streams_groups: Sequence[str]
+    is_live: bool
 
 
 def take_over(config: NodeConfig, zookeeper: str) -> None:
@@ -42,6 +56,7 @@ def take_over(config: NodeConfig, zookeeper: str) -> None:
         except TlsError as error:
             raise TakeoverError(str(error)) from None
         takeover = follow(found, outcome if isinstance(outcome, Plan) else _plan(found, outcome))
+        expiry = first_expiry(takeover, SystemClock().wall_ms())
         paths = [each.path for each in found.directories]
         with exclusively(paths):
             if any(is_taken_over(str(each)) for each in paths):
@@ -52,6 +67,8 @@ def take_over(config: NodeConfig, zookeeper: str) -> None:
     events = Events("takeover")
     for phrase in takeover.plan.dropped:
         events.warning("takeover.dropped", what=phrase)
+    for topic, count in expiry.deleted.items():
+        events.warning("takeover.expired", topic=topic, records=count)
     for folder in _left_behind(found, takeover):
         events.info("takeover.left_behind", directory=str(folder))
     events.info(
@@ -72,16 +89,48 @@ def resume(directories: Sequence[str]) -> None:
 
 
 def dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
-    """Plan the takeover from this node's copy of the metadata. Changes nothing, and asks no other node."""
+    """Plan the takeover from this node's copy of the metadata. Changes nothing, and asks no other node.
+
+    A running Kafka changes its logs and its metadata between two reads: a new topic may lack its logs. So a
+    failure beside Kafka counts only if it is the same after a pause.
+    """
+    try:
+        NodeTls(config, warn=lambda _: None)
+    except TlsError as error:
+        raise TakeoverError(str(error)) from None
     with explaining_failures():
-        found = examine(config, zookeeper, is_dry_run=True)
+        is_live = does_kafka_run([Path(each) for each in directories_of(config)])
+    former = None
+    for _ in range(_LIVE_ATTEMPTS - 1 if is_live else 0):
+        try:
+            return _dry_run(config, zookeeper)
+        except TakeoverError as error:
+            if str(error) == former:
+                raise
+            former = str(error)
+        time.sleep(_LIVE_PAUSE)
+    return _dry_run(config, zookeeper)
+
+
+@explaining_failures()
+def _dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
+    found = examine(config, zookeeper, is_dry_run=True)
     copy, voters = found.offer.copy, voters_of(config)
     if copy is None:
         raise TakeoverError("this node does not take part, and has no metadata. Check one of the others.")
     check_voters(copy, voters or copy.voters, found.without)
     takeover = follow(found, _plan(found, {config.node_id: found.offer}))
     awaited = needed_nodes(copy, voters) - {config.node_id, *found.without}
-    return DryRun(takeover, _left_behind(found, takeover), frozenset(awaited))
+    logs = (log for each in takeover.directories for log in each.logs)
+    return DryRun(
+        takeover,
+        _left_behind(found, takeover),
+        frozenset(awaited),
+        found.disks,
+        first_expiry(takeover, SystemClock().wall_ms(), CHECK_HOLDS_MS),
+        streams_groups(logs) if copy.metadata.allows_streams_groups else (),
+        found.is_live,
+    )
 
 
 def _plan(found: Examination, offers: Mapping[int, Offer]) -> Plan:
@@ -93,13 +142,3 @@ def _plan(found: Examination, offers: Mapping[int, Offer]) -> Plan:
 def _left_behind(found: Examination, takeover: Takeover) -> list[Path]:
     taken = {log.folder for each in takeover.directories for log in each.logs}
     return [log.folder for each in found.directories for log in each.logs if log.folder not in taken]
-
-
-@contextlib.contextmanager
-def exclusively(directories: Sequence[Path]) -> Iterator[None]:
-    """Let any other takeover, release or discard wait. Creates missing directories. Raises OSError."""
-    with contextlib.ExitStack() as stack:
-        for directory in sorted({each.resolve() for each in directories}):
-            directory.mkdir(parents=True, exist_ok=True)
-            stack.enter_context(files.locked_folder(directory))
-        yield

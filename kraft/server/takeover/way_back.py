@@ -9,19 +9,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from msgspec.structs import replace
-
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, read_header
 from kraft.server.broker.disks.offset_checkpoints import CHECKPOINTS
 from kraft.server.config.taken_over import DISCARDED_FOLDER, KAFKA_FILES, OWN_FOLDER, PLAN_FILE
 from kraft.server.takeover.directories import kafka_folders, lock_out_kafka
-from kraft.server.takeover.fingerprints import KafkaFiles, fingerprint_of, read_record, write_record
+from kraft.server.takeover.fingerprints import KafkaFiles, read_record
+from kraft.server.takeover.linking import try_link
 from kraft.server.takeover.logs import reading, segment_files
 from kraft.server.takeover.model import TakeoverError
 from kraft.system import files
-from logstore.checkpoints import CLEAN_SHUTDOWN, META_PROPERTIES, read_meta_properties, write_meta_properties
-from logstore.disk.storage import LocalStorage
+from logstore.checkpoints import CLEAN_SHUTDOWN, META_PROPERTIES
 
 RELEASED_FOLDER: Final = "released_by_kraft_node"
 """An empty folder whose name keeps Kafka from starting on the remains."""
@@ -29,8 +27,13 @@ _SMALL_FILES: Final = (*CHECKPOINTS, CLEAN_SHUTDOWN, "bootstrap.checkpoint")
 
 
 def has_kafka_run(directory: Path, record: KafkaFiles) -> bool:
-    """Whether Kafka's files have changed since the takeover. Raises OSError."""
-    return not record.is_releasing and fingerprint_of(directory) != record.fingerprint
+    """Whether Kafka has changed a partition's log since the takeover. Raises TakeoverError, OSError.
+
+    Once a release has begun, only the shared segments still matter.
+    """
+    if files.exists(directory / RELEASED_FOLDER):
+        return any(grown_segments(directory, record))
+    return not record.describes(directory)
 
 
 def guard(directory: Path) -> None:
@@ -40,9 +43,10 @@ def guard(directory: Path) -> None:
     lock_out_kafka(directory, create=True)
     if has_kafka_run(directory, record):
         raise TakeoverError(
-            f"{directory}: Kafka has run since the takeover, or its files were changed. To take over "
-            "Kafka's present data, run `kraft-node takeover discard`. To go on with this node's data "
-            "instead, run `kraft-node takeover release`."
+            f"{directory}: Kafka has run since the takeover, or its logs were changed. To go on with this "
+            "node and keep all its records, disable Kafka, and run `kraft-node takeover release`. Only if "
+            "you have gone back to Kafka, run `kraft-node takeover discard`, which destroys what this node "
+            "has written. Without --execute, both commands only list what would be lost."
         )
 
 
@@ -82,27 +86,47 @@ def _header_at(path: Path, position: int) -> BatchHeader | None:
 def release(directory: Path, record: KafkaFiles) -> None:
     """Remove Kafka's files. After a kill, a second call goes on. Raises TakeoverError, OSError, StorageError.
 
-    If Kafka has run since the takeover, the node must be stopped.
+    If Kafka has run since the takeover, the node must be stopped. The disk may be full, so the steps rename,
+    link and remove, and write nothing.
     """
-    own, storage = directory / OWN_FOLDER, LocalStorage()
+    own = directory / OWN_FOLDER
     grown = list(grown_segments(directory, record)) if has_kafka_run(directory, record) else []
-    (directory / RELEASED_FOLDER).mkdir(exist_ok=True)
-    files.sync_folder(directory)
+    _bar_kafka(directory)
     for path, size in grown:
         with path.open("r+b") as file:
             file.truncate(size)
             files.sync_file(file.fileno())
-    write_record(own, replace(record, is_releasing=True))
-    for folder, _ in kafka_folders(directory):
+    for path in (directory / RELEASED_FOLDER).iterdir():
+        path.unlink()
+    for folder in kafka_folders(directory):
         _remove_log(folder)
     for name in _SMALL_FILES:
         (directory / name).unlink(missing_ok=True)
-    # A release that does not know OWN_FOLDER refuses this file's level, and does not start empty.
-    if (meta := read_meta_properties(storage, str(own))) is not None:
-        write_meta_properties(storage, str(directory), meta)
+    _replace_identity(directory)
     for name in (PLAN_FILE, KAFKA_FILES):
         (own / name).unlink(missing_ok=True)
     files.sync_folder(own)
+
+
+def _bar_kafka(directory: Path) -> None:
+    """Create RELEASED_FOLDER. A new folder would need space, so one of Kafka's logs gets that name."""
+    if not files.exists(bar := directory / RELEASED_FOLDER):
+        logs = (each for each in kafka_folders(directory) if is_log(each))
+        if log := next((each for each in logs if not (each.is_symlink() or each.is_mount())), None):
+            log.rename(bar)
+        else:
+            bar.mkdir()
+    files.sync_folder(directory)
+
+
+def _replace_identity(directory: Path) -> None:
+    """A release that does not know OWN_FOLDER refuses the level in our file, and does not start empty."""
+    own, draft = directory / OWN_FOLDER / META_PROPERTIES, directory / f"{META_PROPERTIES}.tmp"
+    draft.unlink(missing_ok=True)
+    if not try_link(own, draft):
+        shutil.copyfile(own, draft)
+    draft.replace(directory / META_PROPERTIES)
+    files.sync_folder(directory)
 
 
 def is_log(folder: Path) -> bool:
@@ -121,18 +145,18 @@ def _remove_log(folder: Path) -> None:
         path.unlink()
     if folder.is_symlink():
         folder.unlink()
-    else:
+    elif not folder.is_mount():
         folder.rmdir()
 
 
 def check_may_discard(directory: Path, record: KafkaFiles | None) -> None:
     """Raise TakeoverError if the node's files may be the only copy of the records. Raises OSError."""
-    if record is None or record.is_releasing or files.exists(directory / RELEASED_FOLDER):
+    if record is None or files.exists(directory / RELEASED_FOLDER):
         raise TakeoverError(
             f"{directory}: Kafka's files were released, so this node has the only data. Keep them, and "
             "use `kraft copy` to move back to Kafka."
         )
-    has_logs = any(segment_files(folder) for folder, _ in kafka_folders(directory))
+    has_logs = any(segment_files(folder) for folder in kafka_folders(directory))
     if record.size and not (has_logs and (directory / META_PROPERTIES).exists()):
         raise TakeoverError(
             f"{directory}: Kafka's files are gone, so this node has the only data. "

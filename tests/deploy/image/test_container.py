@@ -374,7 +374,7 @@ def test_a_start_script_is_not_skipped_in_silence(tmp_path: Path) -> None:
         ({"meta.properties": "#\nversion=1", "__cluster_metadata-0/0.log": ""}, True),
         ({"meta.properties": "#\nversion=0", "orders-0/0.log": ""}, True),
         ({"meta.properties": "#\nversion=1"}, False),
-        ({"meta.properties": "cluster.id=a", "orders-0/0.log": ""}, False),
+        ({"meta.properties": "cluster.id=a", "orders-0/0.log": ""}, True),
         ({"meta.properties": "#\nversion=1", "orders-0/0.log": "", "cluster.properties": ""}, False),
     ],
 )

@@ -39,7 +39,12 @@ def transactional_producer(
     bootstrap: str, name: str, settings: Mapping[str, object] | None = None
 ) -> Producer:
     """A producer whose transactions outlast the trial. Aborts the open transaction of its predecessor."""
-    own = {"transactional.id": name, "transaction.timeout.ms": LONGEST - 1000}  # librdkafka adds 100
+    own = {
+        "transactional.id": name,
+        "transaction.timeout.ms": LONGEST - 1000,  # librdkafka adds 100
+        # By default this follows the transaction's timeout, which overflows librdkafka's deadlines.
+        "socket.timeout.ms": 60_000,
+    }
     producer = new_producer(bootstrap, {**own, **(settings or {})})
     producer.init_transactions(PATIENCE)
     return producer

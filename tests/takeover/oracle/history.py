@@ -57,6 +57,12 @@ _USERS = ("ann", "bob@example.org", "CN=cem k,O=a+b")
 _RATES = ("producer_byte_rate", "consumer_byte_rate", "request_percentage")
 _SET, _DELETE = 0, 1
 _TIMEOUT_MS = 30_000
+_TEN_YEARS_MS = 3650 * 24 * 3600 * 1000
+_LIFE_MS = 15_000
+
+IMPORTED, AGING = "imported", "aging"
+EXPIRING = 5
+"""The number of old records in both topics. Those of `AGING` expire while the stopped directories rest."""
 
 
 class _Topic(msgspec.Struct):
@@ -103,6 +109,7 @@ class History:
         await self._in_random_order([self.produce, self.alter_acls, self.alter_user, self.commit_offsets])
         await self.transact(stays_open=True)
         await self.begin_move()
+        await self.import_old_records()
 
     async def _in_random_order(self, steps: list[Callable[[], Awaitable[None]]]) -> None:
         for step in self._chance.sample(steps, len(steps)):
@@ -252,6 +259,26 @@ class History:
             ErrorCode.OFFSET_OUT_OF_RANGE,
         ]
         await ask(self._cluster, ApiKey.DELETE_RECORDS, request, node=leader, accepted=harmless)
+
+    async def import_old_records(self) -> None:
+        """Write records that only Kafka's `log.retention.ms` keeps, and records that will soon expire."""
+        now = int(time.time() * 1000)
+        aging = {"retention.ms": str(_TEN_YEARS_MS), "segment.ms": str(_TEN_YEARS_MS // 2)}
+        for name, settings in ((IMPORTED, {}), (AGING, aging)):
+            asked = CreateTopicsRequest.CreatableTopic
+            configs = [asked.CreatableTopicConfig(*each) for each in settings.items()]
+            request = CreateTopicsRequest([asked(name, 1, len(self._kafka.running), [], configs)])
+            await ask(self._cluster, ApiKey.CREATE_TOPICS, request)
+            await self._await_partitions(name, 1)
+        old = [Record(IMPORTED, 0, None, b"old", timestamp=now - _TEN_YEARS_MS)] * EXPIRING
+        old += [Record(AGING, 0, None, b"old", timestamp=now - _TEN_YEARS_MS + _LIFE_MS)] * EXPIRING
+
+        def run() -> None:
+            producer = new_producer(self._bootstrap, {"enable.idempotence": True})
+            send(producer, old)
+            send(producer, [Record(AGING, 0, None, b"begins a new segment")])
+
+        await asyncio.to_thread(run)
 
     # -- groups ----------------------------------------------------------------------------------------
 

@@ -158,16 +158,17 @@ class Nodes:
     async def kill(self) -> None:
         await asyncio.gather(*(each.kill() for each in self._processes if each.running))
 
-    async def command(self, node: int, *words: str) -> None:
-        """Run `kraft-node takeover WORDS` for a node, and demand the status 0."""
+    async def command(self, node: int, *words: str, omits: str = "", status: int = 0) -> str:
+        """The output of `kraft-node takeover WORDS`. The node's file `omits` a key. Demands `status`."""
         process = await asyncio.create_subprocess_exec(
-            *(*_PROGRAM, "takeover", *words, "--config", str(self._properties(node))),
+            *(*_PROGRAM, "takeover", *words, "--config", str(self._properties(node, omits))),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )
-        output, _ = await process.communicate()
-        assert process.returncode == 0, f"`takeover {' '.join(words)}` of node {node}: {output.decode()}"
+        output = (await process.communicate())[0].decode()
+        assert process.returncode == status, f"`takeover {' '.join(words)}` of node {node}: {output}"
+        return output
 
     def have_logged(self, text: str) -> bool:
         return any(text in line for line in self._log_lines())
@@ -181,8 +182,9 @@ class Nodes:
         signs = (" ERROR ", " CRITICAL ", "Traceback", "damage", "corrupt")
         return [line for line in self._log_lines() if any(sign in line for sign in signs)]
 
-    def _properties(self, node: int) -> Path:
+    def _properties(self, node: int, omits: str = "") -> Path:
         settings = broker_settings(self._case, self._directory, self._ports, node)
+        settings.pop(omits, None)
         settings |= quorum_settings(self._case, self._ports, node, settings)
         if self._zookeeper is not None:
             settings |= zookeeper_settings(self._case, self._zookeeper, node)

@@ -57,6 +57,11 @@ class Case(msgspec.Struct, frozen=True):
     def chroot(self) -> str:
         return "/kafka" if self.seed % 4 == 1 else ""
 
+    @property
+    def keeps_times(self) -> bool:
+        """Whether the copies of the stopped directories keep the times of their files."""
+        return self.seed % 3 != 1
+
     def log_dirs(self, directory: Path, node: int) -> list[Path]:
         return [directory / str(node) / f"disk{number}" for number in range(2 if self.seed % 5 == 3 else 1)]
 
@@ -65,6 +70,7 @@ class Case(msgspec.Struct, frozen=True):
             f"Kafka {_NAMES[self.release]}{' with ZooKeeper' if self.has_zookeeper else ''}",
             "one node" if self.nodes == 1 else f"{self.nodes} nodes",
             "killed" if self.is_killed else "stopped",
+            *([] if self.keeps_times else ["copied without times"]),
             *(["running clients"] if self.has_running_clients else []),
         ]
         return f"seed {self.seed} ({', '.join(parts)})"
@@ -122,6 +128,8 @@ def broker_settings(case: Case, directory: Path, ports: Ports, node: int) -> dic
         "log.index.interval.bytes": "256",
         "log.cleaner.dedupe.buffer.size": "2000000",
         "log.cleaner.backoff.ms": "200",
+        "log.retention.check.interval.ms": "500",
+        "log.initial.task.delay.ms": "500",
         "num.network.threads": "1",
         "num.io.threads": "2",
     }
@@ -160,8 +168,6 @@ def history_settings(case: Case) -> dict[str, str]:
         "log.cleaner.min.cleanable.ratio": "0.01",
         "log.cleaner.delete.retention.ms": str(chance.choice([100, week])),
         "log.roll.ms": str(chance.choice([300, 2000, week])),
-        "log.retention.check.interval.ms": "500",
-        "log.initial.task.delay.ms": "500",
         "log.segment.delete.delay.ms": str(chance.choice([100, 60000])),
         "metadata.log.max.record.bytes.between.snapshots": str(chance.choice([2800, 2800, 20 << 20])),
         "metadata.log.segment.ms": str(chance.choice([5000, week])),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import random
+import re
 import shutil
 import signal
 from pathlib import Path
@@ -15,7 +16,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.children import StartError
 from kraft.server.takeover.zookeeper import read_zookeeper
 from tests.takeover.oracle.clients import Record, new_producer, send, transactional_producer
-from tests.takeover.oracle.history import History
+from tests.takeover.oracle.history import AGING, EXPIRING, History
 from tests.takeover.oracle.requests import OPTIONS
 from tests.takeover.oracle.running_clients import RunningClients
 from tests.takeover.oracle.servers import OUR_FOLDER, Kafka, Nodes, zookeeper_of
@@ -59,11 +60,11 @@ async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> st
     if case.has_running_clients or not (folder / RECORDING).exists():
         shutil.rmtree(folder, ignore_errors=True)
         recording, clients = await _run_history(case, folder / STOPPED, ports)
-        view = await _restart_kafka(case, _copy(folder, "restarted"), recording)
+        view = await _restart_kafka(case, _copy(case, folder, "restarted"), recording)
         (folder / RECORDING).write_bytes(msgspec.json.encode(msgspec.structs.replace(recording, view=view)))
     recording = msgspec.json.decode((folder / RECORDING).read_bytes(), type=Recording)
     if not only_kafka:
-        await _take_over(case, _copy(folder, "taken"), ports, recording, clients)
+        await _take_over(case, _copy(case, folder, "taken"), ports, recording, clients)
     bounds = bounds_in(recording.view)
     records = sum(len(recording.view[f"records of {name}"]) for name in bounds)
     offsets = sum(end for _, end in bounds.values())
@@ -71,7 +72,7 @@ async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> st
 
 
 async def _first_view(case: Case, ports: Ports, recording: Recording) -> View:
-    """Observe a cluster that has started on the stopped directories.
+    """Observe a cluster that has started on the stopped directories, once its retention has run.
 
     A kill may revive records that were just deleted. Which ones depends on the replica that comes to lead.
     """
@@ -79,15 +80,17 @@ async def _first_view(case: Case, ports: Ports, recording: Recording) -> View:
     topics = await demote(bootstrap, recording.away) if recording.away else {}
     if case.nodes > 1:
         await elect_preferred_leaders(bootstrap)
+    await until(lambda: bounds_of(bootstrap), lambda seen: seen.get(f"{AGING}-0", (0, 0))[0] == EXPIRING)
     view = await observe(
         bootstrap, recording.reached, logins=ports.login_bootstrap, hides_revived=hides_revived
     )
     return view | topics
 
 
-def _copy(folder: Path, name: str) -> Path:
+def _copy(case: Case, folder: Path, name: str) -> Path:
     shutil.rmtree(folder / name, ignore_errors=True)
-    return shutil.copytree(folder / STOPPED, folder / name)
+    copy = shutil.copy2 if case.keeps_times else shutil.copy
+    return shutil.copytree(folder / STOPPED, folder / name, copy_function=copy)
 
 
 # -- Kafka's half --------------------------------------------------------------------------------------
@@ -104,6 +107,8 @@ async def _run_history(case: Case, directory: Path, ports: Ports) -> tuple[Recor
             protocol = "consumer" if case.release == 4 and case.nodes == 1 else "classic"
             clients = await asyncio.to_thread(RunningClients, ports.bootstrap, len(kafka.running), protocol)
             await asyncio.to_thread(clients.begin)
+            report = await Nodes(case, directory, ports, address).command(kafka.running[0], "check")
+            assert "while Kafka runs" in report, report
         reached = await bounds_of(ports.bootstrap)
         away = [node for node in case.node_ids if node not in kafka.running]
         before = await settings_and_users(ports.bootstrap, ports.login_bootstrap)
@@ -154,7 +159,9 @@ async def _take_over(
     files = _kafkas_files(case, directory)
     ports.renew()
     async with zookeeper_of(case, directory) as address, Nodes(case, directory, ports, address) as nodes:
-        if clients is not None:
+        if case.nodes == 1:
+            await _check_forecast(nodes, directory)
+        elif clients is not None:
             await nodes.command(1, "check")
         await nodes.start("--take-over")
         view = await _first_view(case, ports, recording)
@@ -163,7 +170,7 @@ async def _take_over(
             assert not nodes.have_logged("unclean_election"), "an election was unclean after a clean stop"
         if clients is not None:
             await asyncio.to_thread(clients.go_on)
-        view = await _write_on(ports, view)
+        view = _without_lapsed_producers(await _write_on(ports, view), view, recording.view)
         await nodes.kill()
         changed = {name for name, _ in files.items() ^ _kafkas_files(case, directory).items()}
         assert not changed, f"Kafka's files have changed: {sorted(changed)}"
@@ -179,6 +186,16 @@ async def _take_over(
             await nodes.kill()
             await _go_back(case, directory, address, recording)
             await _expect_refusal(nodes)
+
+
+async def _check_forecast(nodes: Nodes, directory: Path) -> None:
+    """The dry run names what Kafka's restart has deleted, and refuses to delete what only a setting keeps."""
+    has_rested = any(directory.glob(f"*/*/{AGING}-0/{0:020}.log"))
+    expected = [f"up to {EXPIRING} records of {AGING}"] if has_rested else []
+    report = await nodes.command(1, "check")
+    assert re.findall(r"deletes +(.*) at once", report) == expected, report
+    refusal = await nodes.command(1, "check", omits="log.retention.ms", status=1)
+    assert "the default retention" in refusal, refusal
 
 
 async def _write_on(ports: Ports, before: View) -> View:
@@ -202,6 +219,18 @@ async def _write_on(ports: Ports, before: View) -> View:
         assert after[f"committed of {name}"][-1:] == new[-1][:1], f"a transaction stays open in {name}"
         assert {each[0] for each in after[f"producers of {name}"]} - used_ids, "a producer id was given twice"
     return after
+
+
+def _without_lapsed_producers(view: View, first: View, of_kafka: View) -> View:
+    """The view without the producers that the nodes had at `first`, and Kafka's restart has forgotten.
+
+    Their batches were deleted. Once retention has removed the segment, a node's restart forgets them too.
+    """
+    kept = dict(view)
+    for subject in (each for each in of_kafka if each.startswith("producers of ")):
+        forgotten = {each[0] for each in first[subject]} - {each[0] for each in of_kafka[subject]}
+        kept[subject] = [each for each in view[subject] if each[0] not in forgotten]
+    return kept
 
 
 async def _go_back(case: Case, directory: Path, address: str | None, recording: Recording) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final
 from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.disks.ballast import Ballast, Write, kind_of
+from kraft.server.config.taken_over import OWN_FOLDER
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import BLOCK, Storage
 
@@ -199,7 +200,8 @@ class DiskReserve:
             return False
         facts: dict[str, Any] = {"directory": volume.path, "free": free, "reserve": volume.reserve}
         if volume.is_full and not was_full:
-            self._events.warning("disk.full", **facts, advice=_FULL_ADVICE)
+            first = _TAKEN_OVER_ADVICE if volume.path.endswith(OWN_FOLDER) else ""
+            self._events.warning("disk.full", **facts, advice=first + _FULL_ADVICE)
         elif was_full and not volume.is_full:
             self._events.info("disk.has_room", **facts)
         if volume.is_exhausted and not was_exhausted:
@@ -207,6 +209,9 @@ class DiskReserve:
         return True
 
 
+_TAKEN_OVER_ADVICE: Final = (
+    "If Kafka's files are still there, run `kraft-node takeover release`: they hold deleted records' space. "
+)
 _FULL_ADVICE: Final = (
     "Delete or truncate topics, or add space. Until then, a broker rejects writes to this directory."
 )
