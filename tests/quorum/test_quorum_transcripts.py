@@ -21,7 +21,7 @@ SEEDS = range(8)
 
 
 def successor_reaches_nobody(cluster):
-    """A leader resigns while its followers can receive but not send."""
+    """A follower is asked to take over while it can receive but not send."""
     cluster.commit([b"a"])
     cluster.run(1.0)
     leader = cluster.leader()
@@ -30,7 +30,7 @@ def successor_reaches_nobody(cluster):
             cluster.network.disconnect(follower.node_id, peer.node_id)
             cluster.network.reset(follower.node_id, peer.node_id)
     cluster.run(0.02)
-    assert leader.log.resign()
+    assert leader.log._raft.ask_to_succeed(cluster.others(leader)[0].node_id)
     second = cluster.queue.time() + 1.0
     assert not all(cluster.queue.step(second) for _ in range(2000)), "a voter spins"
     cluster.network.heal_all()

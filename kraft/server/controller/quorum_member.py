@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 import random
 from collections.abc import Callable, Mapping
@@ -218,10 +217,9 @@ class QuorumMember:
 
     async def hand_over(self) -> None:
         """Transfer leadership before a planned stop, so that the quorum need not detect a failure."""
-        if self.driver.resign():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._setup.quorum.election_timeout_max):
-                    await self.service.resigned.wait()
+        ended = asyncio.Event()
+        if self.driver.resign(ended=ended.set):
+            await ended.wait()
 
     def _follow_addresses(self) -> None:
         self.links.follow(self.driver.addresses, self._make_peer)

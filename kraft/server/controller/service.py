@@ -117,9 +117,6 @@ class ControllerService:
         """The replies of the numbered commands that are in progress."""
         self._wake = asyncio.Event()
         self._wakes_at = math.inf
-        self.resigned = asyncio.Event()
-        """Set while this node is not active."""
-        self.resigned.set()
         self._events = Events("controller")
         self._bug_log = BugLog(self._events)
         self.elections = PartitionElections(self._events)
@@ -248,7 +245,6 @@ class ControllerService:
         self._state = state = _Active(
             term, controller, self.image, pipeline, Lane(WorkClass.CONTROL, self._clock.monotonic)
         )
-        self.resigned.clear()
         unawaited: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         unawaited.add_done_callback(self._log_bug)
         self._decide_step(state, DecidedCommand("begin", controller.begin(self.image), unawaited))
@@ -257,7 +253,6 @@ class ControllerService:
 
     def _resign(self) -> None:
         state, self._state = self._state, _Standby()
-        self.resigned.set()
         if isinstance(state, _Active):
             self._events.info("controller.resigned", term=state.term)
             for decided in state.pipeline.stop():

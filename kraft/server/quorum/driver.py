@@ -36,6 +36,7 @@ from kraft.server.quorum.raft import ambient, guard
 from kraft.server.quorum.raft.changes import ChangeDone, Rule, VoterChanges
 from kraft.server.quorum.raft.elections import PASSED, Elections
 from kraft.server.quorum.raft.guarded import GuardedTransport
+from kraft.server.quorum.raft.hand_over import Ended, HandOver
 from kraft.server.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.server.quorum.raft.histories import Histories, own_commitment
 from kraft.server.quorum.raft.messages import MalformedMessageError, parse, parse_commitment
@@ -141,7 +142,9 @@ class QuorumDriver:
         )
         self._peers = RaftPeers(config, raft, members, identity, elections, reception, links)
         self._histories = Histories(raft, journal, members, identity)
-        self._changes = VoterChanges(config, raft, journal, members, self._peers, self._notices.append)
+        later = self._notices.append
+        self._hand_over = HandOver(config, raft, members, self._peers, links, later)
+        self._changes = VoterChanges(config, raft, journal, members, self._peers, self._hand_over, later)
 
     # The MetadataLog interface.
 
@@ -277,6 +280,7 @@ class QuorumDriver:
             self._stopped = True
             self._notices.extend(resolved.notify for resolved in self._proposals.abandon())
             self._changes.resolve(is_stopping=True)
+            self._hand_over.end()
             self._report()
 
     @property
@@ -318,13 +322,22 @@ class QuorumDriver:
         """The time for the next `tick`; a past time means at once."""
         if self._stopped or not self._may_tick():
             return math.inf
-        if self._notices or self._proposals.has_queued:
+        if self._notices or self._may_append:
             return PASSED
+        return min(self._raft_deadline, self._hand_over.deadline) + _TICK
+
+    @property
+    def _raft_deadline(self) -> float:
         if not self._raft.is_leader:
-            return self._raft.election_deadline + _TICK
+            return self._raft.election_deadline
         if not self._raft.has_peers:
             return math.inf
-        return min(self._raft.heartbeat_due, self._write_began + self._config.disk_stall_timeout) + _TICK
+        return min(self._raft.heartbeat_due, self._write_began + self._config.disk_stall_timeout)
+
+    @property
+    def _may_append(self) -> bool:
+        """Whether proposals are queued, and no hand-over holds them back."""
+        return self._proposals.has_queued and not self._hand_over.is_running
 
     def tick(self) -> None:
         """Handle expired deadlines."""
@@ -344,7 +357,8 @@ class QuorumDriver:
             if introduction is not None:
                 envelope = SenderClaims(introduction, stamp[0] is not None, stamp[2])
         now = self._clock()
-        is_busy = self._inside or self._stopped or self._proposals.has_queued or self._compaction.installs
+        has_work = self._proposals.has_queued or self._compaction.installs or self._hand_over.is_running
+        is_busy = self._inside or self._stopped or has_work
         members = self._members
         is_known = not (is_busy or members.moved) and members.renew(peer, envelope.introduction, now)
         if not (is_known and self._heartbeats.handle(peer, message, now)):
@@ -379,12 +393,19 @@ class QuorumDriver:
         if self._is_started:
             self._handle(partial(self._link_closed, peer))
 
-    def resign(self, successor: int | None = None) -> bool:
-        """Transfer leadership to a caught-up follower, or only to `successor`.
+    def resign(self, successor: int | None = None, ended: Ended | None = None) -> bool:
+        """Begin to transfer leadership to a live voter, or only to `successor`; see `hand_over`.
 
-        False if there is none, or this node does not lead.
+        False if there is none, or this node does not lead. Otherwise `ended` is called once, at the end.
         """
-        return not self._stopped and self._raft.hand_over(successor)
+        if self._stopped or not self._hand_over.begin(self._clock(), successor, ended):
+            return False
+        self._handle(self._send_heartbeats)
+        return True
+
+    def _send_heartbeats(self) -> None:
+        if self._raft.is_leader:
+            self._raft.send_entries()
 
     def status(self) -> QuorumStatus:
         """This node's view of the quorum."""
@@ -487,6 +508,7 @@ class QuorumDriver:
         stalled = self._disk_stalled(now)
         if stalled and raft.is_leader and not members.is_alone:
             raft.step_down(now + self._config.election_timeout_max)
+        self._hand_over.advance(now)
         if self._may_tick():
             self._heartbeats.allow_for_own_pause(now)
             self._elections.before_tick(now, stalled)
@@ -510,7 +532,7 @@ class QuorumDriver:
         raft.tick()
         if raft.term != term:
             self.counters.elections += 1
-        appended = self._proposals.has_queued and self._append_queued()
+        appended = self._may_append and self._append_queued()
         if (appended or raft.commit_index != committed) and raft.is_leader:
             raft.send_entries()
 

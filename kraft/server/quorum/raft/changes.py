@@ -12,6 +12,7 @@ from kraft.server.quorum.commands import encode_voters_entry
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard
+from kraft.server.quorum.raft.hand_over import HandOver
 from kraft.server.quorum.raft.peers import RaftPeers
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.journal import Journal
@@ -42,6 +43,7 @@ class VoterChanges:
         journal: Journal,
         members: Members,
         peers: RaftPeers,
+        hand_over: HandOver,
         later: Callable[[Callable[[], None]], None],
     ) -> None:
         self._config = config
@@ -49,6 +51,7 @@ class VoterChanges:
         self._journal = journal
         self._members = members
         self._peers = peers
+        self._hand_over = hand_over
         self._later = later
         self._requested: list[tuple[Rule, ChangeDone]] = []
         self._pending: list[_Pending] = []
@@ -83,7 +86,7 @@ class VoterChanges:
         if voters.get(own) is not None:
             return voters
         # pysyncobj's leader always counts itself, so its successor must remove it.
-        if self._raft.hand_over():
+        if self._hand_over.begin(now):
             raise KafkaError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER,
                 f"Controller {own} is handing over the leadership, so that its successor can remove it.",
@@ -94,7 +97,7 @@ class VoterChanges:
 
     def _may_change(self) -> bool:
         raft = self._raft
-        return guard.may_change_voters(
+        return not self._hand_over.is_running and guard.may_change_voters(
             self._journal.voters_index, raft.commit_index, has_committed_in_term=raft.has_applied_own_no_op
         )
 

@@ -75,8 +75,8 @@ class Elections:
             self._raft.election_deadline = min(self._raft.election_deadline, now + self._grace())
 
     def link_closed(self, peer: int, now: float) -> None:
-        """Shorten the election timeout if the leader's link closed."""
-        if peer == self._raft.leader_id:
+        """Shorten the election timeout if the link to the leader closed, or to a possible candidate."""
+        if self._raft.leader_id in (peer, None):
             self._raft.election_deadline = min(self._raft.election_deadline, now + self._grace())
 
     def voters_changed(self) -> None:

@@ -125,10 +125,10 @@ class RaftPeers:
     def live(self, now: float) -> dict[int, Voter]:
         """This node, and the contacts that are linked and caught up, by node id."""
         members = self._members
-        live = {peer: each.member for peer, each in members.contacts.items() if self._is_live(peer, now)}
+        live = {peer: each.member for peer, each in members.contacts.items() if self.is_live(peer, now)}
         return live | {members.own.node_id: members.own}
 
-    def _is_live(self, peer: int, now: float) -> bool:
+    def is_live(self, peer: int, now: float) -> bool:
         """Whether a peer has recently confirmed, since its link opened, that it has all committed entries.
 
         An earlier reply may be from a process that has since lost its disk. A new set of voters that needed
@@ -168,7 +168,7 @@ class RaftPeers:
         peer, raft = member.node_id, self._raft
         contact = self._members.contacts.get(peer)
         is_linked = peer in self._links.connected()
-        is_live = self._is_live(peer, now)
+        is_live = self.is_live(peer, now)
         response = raft.last_response(peer) or (None if contact is None else contact.heard_at)
         caught_up = self._reception.caught_up_at(peer)
         return VoterStatus.of(

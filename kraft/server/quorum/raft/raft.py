@@ -401,11 +401,10 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__raftLeader = None
         self.election_deadline = deadline
 
-    def hand_over(self, successor: int | None = None) -> bool:
-        """Ask a caught-up follower, or only `successor`, to start an election; False if there is none."""
+    def ask_to_succeed(self, voter: int) -> bool:
+        """Ask a voter to start an election (TimeoutNow). False, without effect, if it lacks an entry."""
         reasons: list[int] = []
-        target = None if successor is None else self.node(successor)
-        self.transferLeadership(target, lambda _, reason: reasons.append(reason))
+        self.transferLeadership(self.node(voter), lambda _, reason: reasons.append(reason))
         return reasons == [FAIL_REASON.SUCCESS]
 
     def start_from(self, last_index: int) -> None:
