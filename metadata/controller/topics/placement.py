@@ -1,8 +1,9 @@
-"""Places new replicas evenly over brokers and racks, avoiding fenced brokers.
+"""Places new replicas evenly over brokers and racks.
 
-1. The leader of a partition is the broker that leads the fewest partitions of the topic.
+1. The leader of a partition is the active broker that leads the fewest partitions of the topic.
 2. Each follower is the broker with the fewest replicas of the topic, in a rack that the partition uses least,
-   and never on a machine that the partition has already.
+   and never on a machine that the partition has already. An inactive broker is chosen only if no active
+   broker has as good a rack: a restart passes, and a placement lasts.
 3. Among such brokers, the one with the least total load wins, and then chance decides.
 
 So each topic spreads over all brokers, and its remainder evens out the totals. For example, three brokers
@@ -170,15 +171,22 @@ class Placement:
         return block
 
     def _take_follower(self, chosen: Sequence[int]) -> int:
-        """Choose and count a further replica: on an inactive broker only if no active machine is left."""
-        for ranking in (self._held, self._held_by_inactive):
-            if (broker := self._best(ranking, chosen)) is not None:
-                ranking.add(broker)
-                return broker
-        raise AssertionError("the pool has checked that it has enough machines")
+        """Choose and count a further replica. The rack decides first, and then whether a broker is active."""
+        ranking = self._held
+        broker, in_rack = self._best(ranking, chosen)
+        if in_rack and self._held_by_inactive.order:
+            inactive, in_its_rack = self._best(self._held_by_inactive, chosen)
+            if in_its_rack < in_rack:
+                ranking, broker = self._held_by_inactive, inactive
+        assert broker is not None, "the pool has checked that it has enough machines"
+        ranking.add(broker)
+        return broker
 
-    def _best(self, ranking: _Ranking, chosen: Sequence[int]) -> int | None:
-        """The first broker of the ranking among those in the least used racks, on a machine of its own."""
+    def _best(self, ranking: _Ranking, chosen: Sequence[int]) -> tuple[int | None, int]:
+        """The first broker of the ranking among those in the least used racks, on a machine of its own.
+
+        Also returns the partition's replicas in that rack. Without a broker, the count exceeds every other.
+        """
         racks, machines = self._pool.racks, self._pool.machines
         used, taken = [racks[each] for each in chosen], [machines[each] for each in chosen]
         has_unused_rack = len({*used}) < self._pool.active_racks or ranking is not self._held
@@ -190,7 +198,7 @@ class Placement:
                 best, least = broker, in_rack
                 if least == least_possible:
                     break
-        return best
+        return best, least
 
     def _fill_up(self, light: int, partitions: Sequence[list[int]]) -> Generator[int, None, None]:
         """Let a broker replace followers that have at least two more replicas of the topic.

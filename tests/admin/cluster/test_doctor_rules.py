@@ -32,6 +32,7 @@ from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, surve
 HEALTHY = survey()
 GROUP = GroupDetails("-orders 'eu'", "classic", "Stable", 1, lag=10_001)
 RACKS = tuple(replace(each, rack=rack) for each, rack in zip(brokers(), "aab", strict=True))
+THREE_RACKS = (*RACKS, replace(RACKS[2], node_id=4, host="b4", rack="c"))
 ONE_MACHINE = tuple(replace(each, machine=1) for each in brokers())
 THROTTLED = {"orders": {"leader.replication.throttled.replicas": "0:1"}}
 GIB = 1 << 30
@@ -151,6 +152,7 @@ CASES = [
     ("note uneven-leaders", evidence(survey(topics=orders(leader=2)))),
     ("note uneven-replicas", evidence(survey(topics=orders(count=12)))),
     ("note one-rack", evidence(survey(brokers=RACKS, topics=orders((1, 2))))),
+    ("note few-racks", evidence(survey(brokers=THREE_RACKS, topics=orders((1, 2, 3))))),
     ("note stale-throttles", evidence(configs=THROTTLED)),
     ("critical hanging-transaction", evidence(hanging=[PartitionTransaction("orders", 0, 1, 7, 1, 0, 0, 0)])),
     ("warning group-lags", evidence(groups=[GROUP])),

@@ -240,3 +240,19 @@ def test_no_step_of_a_long_placement_is_long():
         steps.append(calls_of(lambda: deciding.step(cluster.image)))
     assert len(steps) > 10
     assert max(steps[:-1]) < 10_000
+
+
+@given(
+    nodes=st.lists(st.tuples(st.sampled_from("abcd"), st.sampled_from(BrokerState)), max_size=8),
+    factor=st.integers(1, 5),
+    seed=st.integers(0, 99),
+)
+def test_brokers_that_are_down_cost_no_rack(nodes, factor, seed):
+    brokers = [broker(number, *each) for number, each in enumerate([("a", BrokerState.ACTIVE), *nodes])]
+    racks, factor = {each.rack for each in brokers}, min(factor, len(brokers))
+    for replicas in place(brokers, 12, factor, seed):
+        chosen = [brokers[each] for each in replicas]
+        assert len({each.rack for each in chosen}) == min(factor, len(racks))
+        assert chosen[0].active
+        spare = {each.rack for each in brokers if each.active and each not in chosen}
+        assert not any(each.rack in spare for each in chosen if not each.active)

@@ -243,21 +243,24 @@ def _outliers_first(brokers: Sequence[NodeOverview]) -> Sequence[NodeOverview]:
 
 
 def racks(evidence: Evidence) -> Iterator[Finding]:
-    """Finds partitions whose replicas all share one of several racks."""
+    """Finds partitions that span fewer racks than they could."""
     known = {each.node_id: each.rack for each in evidence.overview.brokers}
-    if not all(known.values()) or len(set(known.values())) < 2:
+    available = len(set(known.values()))
+    if not all(known.values()) or available < 2:
         return
-    names = tuple(
-        topic.name
-        for topic in evidence.topics
-        if any(
-            len(each.replicas) > 1 and len({known[broker] for broker in each.replicas}) == 1
-            for each in topic.partitions
-        )
-    )
-    if names:
+    fewest: dict[str, int] = {}
+    for topic in evidence.topics:
+        for each in topic.partitions:
+            spanned = len({known[broker] for broker in each.replicas})
+            if spanned < min(len(each.replicas), available):
+                fewest[topic.name] = min(spanned, fewest.get(topic.name, spanned))
+    remedy = _spread(evidence, "Spread the replicas.", "rack")
+    if names := tuple(name for name, spanned in fewest.items() if spanned == 1):
         summary = f"{counted(len(names), 'topic')} with all replicas of a partition in one rack."
-        yield Finding("one-rack", "note", summary, names, *_spread(evidence, "Spread the replicas.", "rack"))
+        yield Finding("one-rack", "note", summary, names, *remedy)
+    if names := tuple(name for name, spanned in fewest.items() if spanned > 1):
+        summary = f"{counted(len(names), 'topic')} with a partition that spans fewer racks than it could."
+        yield Finding("few-racks", "note", summary, names, *remedy)
 
 
 def throttles(evidence: Evidence) -> Iterator[Finding]:
