@@ -7,7 +7,7 @@ only liveness state, which is discarded when it loses the quorum leadership.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, assert_never
 from uuid import UUID
@@ -64,6 +64,7 @@ from metadata.controller.commands.token_commands import (
 )
 from metadata.controller.commands.voter_commands import MarkController
 from metadata.controller.decision import (
+    ITEMS_PER_STEP,
     ControllerConfig,
     Decision,
     DecisionSteps,
@@ -106,7 +107,6 @@ from metadata.disk_use import DiskUse
 from metadata.first_ids import next_producer_id
 from metadata.image import BrokerImage, MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
-from metadata.topic_index import Trait
 
 BLOCK_LENGTH: Final = 1000
 """Ids in a block (Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`)."""
@@ -334,6 +334,8 @@ class Controller:
         decision = brokers.heartbeat(view, self._sessions, command, now, led=led)
         self._copies.note(command)
         is_unfenced = broker.fenced and bool(decision.records)
+        if is_unfenced and view.image.topics.has(broker.broker_id):
+            self._balance.note_return((broker.broker_id,), now)
         if is_unfenced and ends_outage(view, broker.broker_id):
             self._balance.note_end_of_outage(now)
         has_many = is_unfenced and has_many_leaderless(view, broker.broker_id)
@@ -343,8 +345,10 @@ class Controller:
         if has_many:
             view = yield from elect_for_leaderless(view, broker.broker_id)
         if elected := self._copies.elect(view, command, lambda each: self._sessions.occupied(each, now)):
-            self._balance.note_end_of_outage(now)  # the brokers may have returned under another controller
             view = yield elected
+            # The brokers may have returned under another controller.
+            self._balance.note_return(_leaders_of(view, command), now)
+            self._balance.note_end_of_outage(now)
         if not self._links.confirmed:
             return decision
         for reporter in () if decision.records else reporters:
@@ -409,7 +413,7 @@ class Controller:
 
     def _tick(self, view: View, now: float, now_ms: int) -> DecisionSteps[EmptyReply]:
         """Handle expired deadlines."""
-        balances = self._balance.begin_round(now)
+        gives_way = self._balance.begin_round(now)
         expired = frozenset(self._sessions.expired(now))
         for broker_id in expired:
             self._sessions.end(broker_id)
@@ -419,10 +423,9 @@ class Controller:
             view = yield brokers.fence(view, _unfenced(view, unfenced))
         if removals := self._tokens.sweep(view.image, now, now_ms):
             view = yield removals
-        if not balances:
+        if gives_way is None:
             return Decision((), EmptyReply())
-        elections, more = balance_leaders(view)
-        had_candidates = view.image.topics.has(Trait.PREFERRED_FOLLOWS)
+        elections, more, had_candidates = balance_leaders(view, gives_way)
         self._balance.end_round(now, is_cut_short=more, had_candidates=had_candidates)
         return Decision(elections, EmptyReply())
 
@@ -447,6 +450,14 @@ def _unfenced(view: View, broker_ids: frozenset[int]) -> frozenset[int]:
     """The given brokers that are registered and unfenced."""
     known = view.image.brokers
     return frozenset(each for each in broker_ids if each in known and not known[each].fenced)
+
+
+def _leaders_of(view: View, heartbeat: BrokerHeartbeat) -> Iterator[int]:
+    """The leaders of the partitions for which a broker has reported its logs."""
+    for topic_id, number, *_ in heartbeat.log_ends[:ITEMS_PER_STEP]:
+        topic = view.image.topics.by_id.get(topic_id)
+        if topic is not None and (partition := topic.partition(number)) is not None:
+            yield partition.leader
 
 
 def _machine_of(broker: BrokerImage | RegisterBroker) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode
 from metadata.controller.commands.all_commands import (
@@ -167,19 +167,32 @@ def leads_anything(view: View, broker_id: int) -> bool:
     return view.image.topics.load_of(broker_id).leaders > 0
 
 
-def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
-    """Elect up to MAX_ELECTIONS_PER_BALANCE preferred leaders, and report whether more may remain."""
+class Balancing(NamedTuple):
+    """The result of `balance_leaders`."""
+
+    records: list[MetadataRecord]
+    is_cut_short: bool
+    has_passed_over: bool
+    """Whether a preferred leader is in sync, but could not be elected yet."""
+
+
+def balance_leaders(view: View, gives_way: Callable[[int], bool]) -> Balancing:
+    """Elect up to MAX_ELECTIONS_PER_BALANCE preferred leaders, in place of the leaders that give way."""
+    has_passed_over = False
     changes = BulkChanges(
         view, lambda partition, _: Change(partition.isr, Election.PREFERRED), view.is_active
     )
     for topic, number, partition in view.image.topics.partitions_of(Trait.PREFERRED_FOLLOWS):
         preferred = partition.preferred_leader
+        if not gives_way(partition.leader):
+            continue
         if not (view.is_active(preferred) and is_reached_by_replicas(view, partition, preferred)):
+            has_passed_over = True
             continue
         if changes.is_full or changes.changed == MAX_ELECTIONS_PER_BALANCE:
-            return changes.records(), True
+            return Balancing(changes.records(), True, has_passed_over)
         changes.change(topic, number)
-    return changes.records(), False
+    return Balancing(changes.records(), False, has_passed_over)
 
 
 def elect_leaders(view: View, command: ElectLeaders, copies: BestCopies) -> DecisionSteps[ElectLeadersReply]:

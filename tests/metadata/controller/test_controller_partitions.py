@@ -21,7 +21,7 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
     RequestedPartition,
 )
-from metadata.controller.partitions.balance_timer import RECOVERY_TIME
+from metadata.controller.partitions.balance_timer import BALANCE_DELAY, RECOVERY_TIME
 from metadata.records import NO_LEADER, ConfigResourceType, LeaderRecoveryState
 
 
@@ -439,3 +439,21 @@ def test_a_leader_that_hands_over_after_a_restart_of_all_brokers_is_not_elected_
 
 def test_without_balancing_the_leaders_stay_after_a_restart_of_all_brokers(make_cluster):
     assert restart_all(make_cluster(leader_balance_interval=None)) == [3, 3, 3]
+
+
+def test_an_offline_partition_hurries_no_election_against_a_leader_that_has_stayed_up(make_cluster):
+    cluster = make_cluster(session_timeout=1000.0)
+    cluster.start(1, 2, 3)
+    cluster.create("t", (2, 3), (2, 1))
+    cluster.fence(2)
+    cluster.fence(3)
+    for broker_id in (3, 2):
+        cluster.heartbeat(broker_id)
+    cluster.alter_isr(cluster.proposal((3, 2), 0), sender=3)
+    cluster.alter_isr(cluster.proposal((1, 2), 1), sender=1)
+    cluster.pass_time(0.0)
+    assert [cluster.partition("t", number).leader for number in range(2)] == [2, 1]
+    wait = cluster.controller.next_deadline(cluster.now) - cluster.now
+    assert wait == pytest.approx(BALANCE_DELAY), "no further round is pending"
+    cluster.pass_time(wait)
+    assert cluster.partition("t", 1).leader == 2
