@@ -14,7 +14,7 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.log import CommittedBatch
 from metadata.replay import replay
 from metadata.serde import MalformedError, decode_record
-from metadata.snapshot import decode_snapshot, encode_snapshot
+from metadata.snapshot import SnapshotContents, snapshot_contents
 
 
 class MetadataPublisher(Protocol):
@@ -66,16 +66,16 @@ class MetadataLoader:
 
         Raises MalformedError unless the snapshot is valid and ends just before `next_offset`.
         """
-        image = decode_snapshot(snapshot)
+        return self.load_contents(snapshot_contents(snapshot), next_offset)
+
+    def load_contents(self, contents: SnapshotContents, next_offset: int) -> Callable[[], None]:
+        """As `load_snapshot`, for a snapshot whose records are decoded."""
+        image = contents.image()
         if image.next_offset != next_offset:
             raise MalformedError(
                 f"the snapshot ends at offset {image.next_offset}, but {next_offset} was announced"
             )
         return partial(self._publish, _sharing(image, self._image))
-
-    def take_snapshot(self) -> Callable[[], bytes]:
-        """Capture the current image, and return a function that encodes it."""
-        return partial(encode_snapshot, self._image)
 
     def _publish(self, image: MetadataImage) -> None:
         if image is self._image:

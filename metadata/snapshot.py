@@ -7,8 +7,9 @@ n, "records": [[type, version, {field: value}], ...]}`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from struct import Struct
-from typing import Final
+from typing import Final, NamedTuple
 
 import cbor2
 
@@ -32,6 +33,7 @@ from metadata.records import (
     LeaderEpochFloorRecord,
     MetadataIdRecord,
     MetadataRecord,
+    NoOpRecord,
     ProducerIdsRecord,
     RegisterBrokerRecord,
     RestoreEndRecord,
@@ -52,9 +54,25 @@ _ARRAY: Final = Struct(">BI")
 """The head of a CBOR array, with its length in four bytes."""
 
 
-def encode_snapshot(image: MetadataImage) -> bytes:
-    """Encode the whole image. Safe on another thread, since an image never changes."""
-    return encode_snapshot_of(snapshot_records(image), image.offset)
+class SnapshotContents(NamedTuple):
+    """A decoded snapshot."""
+
+    records: list[MetadataRecord]
+    offset: int
+
+    def image(self, base: MetadataImage = EMPTY_IMAGE) -> MetadataImage:
+        """Apply the records to `base`. Raises MalformedError."""
+        try:
+            return rebuild(base, self.records, self.offset)
+        except ValueError as error:
+            raise MalformedError(
+                f"the records of the metadata snapshot contradict each other: {error}"
+            ) from error
+
+
+def encode_snapshot(image: MetadataImage, notes: Iterable[NoOpRecord] = ()) -> bytes:
+    """Encode the whole image, and then `notes`. Safe on another thread, since an image never changes."""
+    return encode_snapshot_of(chain(snapshot_records(image), notes), image.offset)
 
 
 def encode_snapshot_of(chosen: Iterable[MetadataRecord], offset: int) -> bytes:
@@ -67,6 +85,11 @@ def encode_snapshot_of(chosen: Iterable[MetadataRecord], offset: int) -> bytes:
 
 def decode_snapshot(data: bytes, base: MetadataImage = EMPTY_IMAGE) -> MetadataImage:
     """Decode an image onto `base`. Raises MalformedError, or UnknownRecordError for a later release's."""
+    return snapshot_contents(data).image(base)
+
+
+def snapshot_contents(data: bytes) -> SnapshotContents:
+    """Decode the records. Raises like `decode_snapshot`."""
     body = load_cbor(data)
     if not isinstance(body, dict) or not isinstance(body.get("records"), list):
         raise MalformedError("a metadata snapshot is a map with a list of records")
@@ -79,12 +102,7 @@ def decode_snapshot(data: bytes, base: MetadataImage = EMPTY_IMAGE) -> MetadataI
     # Converted in place, because freeing all plain values at once would block all other threads.
     for number, each in enumerate(records):
         records[number] = record_from_wire(each)
-    try:
-        return rebuild(base, records, offset)
-    except ValueError as error:
-        raise MalformedError(
-            f"the records of the metadata snapshot contradict each other: {error}"
-        ) from error
+    return SnapshotContents(records, offset)
 
 
 def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:

@@ -7,8 +7,9 @@ fail because the topic exists, and a deletion because the topic does not.
 The rule: *a result is committed with the records that bring it about, and a committed result stands.*
 
 1. The sender numbers its commands. All attempts have the same `CommandId`.
-2. Each step with records also gets a `NoOpRecord` with the results that the step adds. Every controller
-   keeps the recent ones. Earlier releases ignore the record's field.
+2. Each step also gets a `NoOpRecord` with the results that the step adds, unless the whole command has one
+   step and no records. Every controller keeps the recent ones, also in its snapshots. Earlier releases ignore
+   the record's field.
 3. The repeat of a finished command gets the stored reply. An unfinished command is decided again, which does
    the rest of its work, and the items that had succeeded keep their results.
 
@@ -54,8 +55,11 @@ class Outcomes:
 
     def on_committed(self, records: Iterable[bytes], now: float) -> None:
         """Keep the outcomes among these encoded records. `now` is monotonic seconds."""
-        for data in records:
-            record = decode_record(data) if data.startswith(_NO_OP_PREFIX) else None
+        self.keep((decode_record(data) for data in records if data.startswith(_NO_OP_PREFIX)), now)
+
+    def keep(self, records: Iterable[MetadataRecord], now: float) -> None:
+        """Keep the outcomes among these records, and forget the oldest beyond the limits."""
+        for record in records:
             if isinstance(record, NoOpRecord) and (outcome := record.outcome) is not None:
                 self._by_command.setdefault(outcome.command, []).append(outcome)
                 self._first_seen.setdefault(outcome.command, now)
@@ -67,6 +71,10 @@ class Outcomes:
                 break
             del self._first_seen[oldest]
             self._bytes -= sum(len(each.reply) for each in self._by_command.pop(oldest))
+
+    def records(self) -> list[NoOpRecord]:
+        """The records from which `keep` restores these outcomes."""
+        return [NoOpRecord(each) for outcomes in self._by_command.values() for each in outcomes]
 
     def attempt(self, command_id: CommandId, command: Command) -> Attempt:
         """Begin an attempt. No other attempt of the command may have uncommitted records."""
@@ -108,7 +116,9 @@ class Attempt:
         """A step's records with their outcome, and the reply to send. Only the last step has a `reply`."""
         reply = None if reply is None else self._with_earlier_results(reply)
         so_far = self._with_earlier_results(records.reply) if isinstance(records, Progress) else reply
-        if so_far is None or not records:
+        # A step of refusals stores its results too. Left to a later step, they could exceed its limits.
+        is_one_of_several = isinstance(records, Progress) or self._recorded > 0
+        if so_far is None or not (records or is_one_of_several):
             return records, reply
         first, self._recorded = self._recorded, len(_results_of(so_far))
         added = _with_results(so_far, _results_of(so_far)[first:])

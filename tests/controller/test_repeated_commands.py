@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -134,3 +135,33 @@ def test_an_outcome_is_forgotten_when_no_sender_repeats_it_any_more() -> None:
         outcomes.on_committed([], now)
         kept.append(command_id in outcomes._by_command)
     assert kept == [True, False]
+
+
+async def test_a_command_survives_a_failover_after_each_of_its_steps() -> None:
+    """Each attempt is refused the topics of the earlier ones, which must not crowd out its own results."""
+    command = CreateTopics(tuple(NewTopic(f"t{number}", 1, 1) for number in range(1000)))
+    quorum, node = await with_broker()
+    while (created := len(node.service.image.topics)) < len(command.topics):
+        node.service.execute_once(command, FIRST).add_done_callback(asyncio.Future.exception)
+        await quorum.until(lambda at=node, created=created: len(at.service.image.topics) > created)
+        node = await replace_controller(quorum, node)
+        quorum.network.heal_all()
+        await quorum.until(lambda at=node: all(n.service.image == at.service.image for n in quorum.nodes))
+    reply: Any = await quorum.reply_of(node.service.execute_once(command, FIRST))
+    assert Counter(each.error_code for each in reply.topics) == {ErrorCode.NONE: 1000}
+
+
+async def test_a_controller_that_has_caught_up_by_a_snapshot_gives_the_first_reply() -> None:
+    quorum, node = await with_broker(snapshot_interval_records=50)
+    late = next(each for each in quorum.nodes if each is not node)
+    quorum.isolate(late)
+    quorum.network.reset(node.node_id, late.node_id)
+    first = await quorum.reply_of(node.service.execute_once(CREATE_ALL, FIRST))
+    while node.newest_driver().log.first_index <= late.newest_driver().log.last_index + 1:
+        await quorum.reply_of(node.service.execute(AllocateProducerIds(1, 3)))
+    quorum.network.heal_all()
+    await quorum.until(lambda: late.service.image.offset == node.service.image.offset)
+    assert late.service.batches_from(0) is None, "it has got a snapshot"
+    await quorum.until(lambda: node.newest_driver().resign(late.node_id))
+    await quorum.until(lambda: late.service.active)
+    assert await quorum.reply_of(late.service.execute_once(CREATE_ALL, FIRST)) == first

@@ -352,11 +352,11 @@ def test_the_loader_starts_over_from_a_snapshot(base):
     loader.add_publisher(Recorder(seen, "one"))
     source.on_committed(batch(0, *BASE))
     loader.on_committed(batch(0, NoOpRecord()))
-    loader.load_snapshot(source.take_snapshot()(), len(BASE))()
+    loader.load_snapshot(encode_snapshot(source.image), len(BASE))()
     assert loader.image == base
     assert seen == [("one", -1, 0), ("one", 0, 12)]
     with pytest.raises(MalformedError):
-        loader.load_snapshot(source.take_snapshot()(), 4)()
+        loader.load_snapshot(encode_snapshot(source.image), 4)()
 
 
 def test_the_loader_does_not_swallow_what_it_cannot_apply(base):

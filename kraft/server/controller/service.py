@@ -48,9 +48,10 @@ from metadata.disk_use import DiskUse
 from metadata.image import NO_METADATA_ID, MetadataImage
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch, Leadership, MetadataLog, ProposalOutcome, batch_bytes
-from metadata.records import CommandId, MetadataIdRecord, MetadataRecord
+from metadata.records import CommandId, MetadataIdRecord, MetadataRecord, NoOpRecord
 from metadata.replay import replay
 from metadata.serde import MAX_RECORD_BYTES, decode_record, encode_record
+from metadata.snapshot import encode_snapshot, snapshot_contents
 
 MAX_IN_FLIGHT = 2000
 """Limit of uncommitted commands. Further commands are rejected."""
@@ -200,17 +201,21 @@ class ControllerService:
 
     def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
         """See `MetadataLogListener`."""
-        return partial(self._install_snapshot, self._loader.load_snapshot(snapshot, next_offset))
+        contents = snapshot_contents(snapshot)
+        notes = [each for each in contents.records if isinstance(each, NoOpRecord)]
+        return partial(self._install_snapshot, self._loader.load_contents(contents, next_offset), notes)
 
-    def _install_snapshot(self, replace_image: Callable[[], None]) -> None:
+    def _install_snapshot(self, replace_image: Callable[[], None], notes: Sequence[NoOpRecord]) -> None:
         replace_image()
+        self._outcomes = Outcomes()
+        self._outcomes.keep(notes, self._clock.monotonic())
         self._batches.clear()
         self._batches_bytes = 0
         self._notify_of_change()
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """See `MetadataLogListener`."""
-        return self._loader.take_snapshot()
+        return partial(encode_snapshot, self.image, self._outcomes.records())
 
     def on_leadership(self, leadership: Leadership) -> None:
         """See `MetadataLogListener`."""
