@@ -85,7 +85,7 @@ class QuorumDescription(msgspec.Struct, frozen=True):
     observers: tuple[QuorumReplica, ...]
     listener_name: str = "NODE"
     is_changing: bool = False
-    """See `metadata.roster.Roster`."""
+    """Whether a change of the voters is under way, or a learner is due a vote."""
 
 
 class SizeReport(msgspec.Struct, frozen=True):

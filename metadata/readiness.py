@@ -44,8 +44,13 @@ class MissingReplicas(msgspec.Struct):
         return reasons
 
 
-def lagging_controllers(quorum: QuorumDescription, own_id: int, *, only_own: bool) -> list[str]:
-    """The findings about the voters, and about this node as a learner. No quorum needs other learners."""
+def lagging_controllers(
+    quorum: QuorumDescription, own_id: int, *, only_own: bool, is_new: bool = False
+) -> list[str]:
+    """The findings about the voters, and about this node as a learner. No quorum needs other learners.
+
+    A node that `is_new` has not been ready yet. Votes come in pairs, and such a node waits for the second.
+    """
     now_ms = max(each.last_caught_up_ms for each in quorum.voters)  # the active controller's own entry
 
     def lags(replica: QuorumReplica) -> bool:
@@ -59,8 +64,9 @@ def lagging_controllers(quorum: QuorumDescription, own_id: int, *, only_own: boo
         for each in replicas
         if lags(each)
     ]
-    # A voter with a new disk is a learner while its old directory leaves the voters, and its new one joins.
-    if quorum.is_changing and (learners or not only_own):
+    # Any learner may be the one that is due a vote, also a voter that has returned with a new disk.
+    is_half_done = is_new and len(quorum.voters) % 2 == 0
+    if quorum.is_changing and (learners or is_half_done or not only_own):
         reasons.append("the voters are changing")
     return reasons
 

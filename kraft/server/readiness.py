@@ -14,6 +14,7 @@ from kraft.process.systemd import notify_systemd
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.controller.quorum_member import QuorumMember
+from kraft.server.quorum.config import MAX_LEARNERS
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.stepping.budgets import DEADLINES_PER_STEP
 from metadata.calls import QuorumDescription
@@ -63,6 +64,7 @@ class Readiness:
         self._tls = tls
         self._checking = asyncio.Lock()
         self._checks = 0
+        self._is_new = True
         self._quorum: QuorumDescription | None = None
         self._counted: TopicsImage | None = None
         self._missing = MissingReplicas()
@@ -90,6 +92,9 @@ class Readiness:
 
     async def reasons(self, *, only_own: bool) -> list[str]:
         """The reasons why the node is not ready. Unless `only_own`, all voters and replicas count."""
+        # A node is due a vote only after these two events, so the check must be newer than both.
+        served = self._broker is None or self._broker.serving
+        had_applied = self._member is None or not self._member.has_yet_to_apply
         await self._check()
         own, quorum = self._node_id, self._quorum
         if self._stopping.is_set():
@@ -100,13 +105,14 @@ class Readiness:
             return ["no controller is active, or none is reachable"]
         if not self._started.is_set():
             return [f"node {own} is starting"]
-        if self._broker is not None and not self._broker.serving:
+        if not served or (self._broker is not None and not self._broker.serving):
             return [f"broker {own} does not serve"]
         if self._further is not None and (absent := self._further.not_serving()):
             return absent
-        if not self._follows(quorum):
+        if not (had_applied and self._follows(quorum)):
             return [f"controller {own} has not heard from the active controller"]
-        lagging = lagging_controllers(quorum, own, only_own=only_own)
+        lagging = lagging_controllers(quorum, own, only_own=only_own, is_new=self._is_new)
+        self._is_new &= bool(lagging)
         if not only_own:
             return lagging + self._missing.reasons(None)
         brokers = (own, *(() if self._further is None else self._further.broker_ids))
@@ -115,9 +121,17 @@ class Readiness:
     def _follows(self, quorum: QuorumDescription) -> bool:
         """Whether this very process follows. The active controller's figures may be its predecessor's."""
         member = self._member
-        if member is None or (self._broker is not None and not member.is_voter):
-            return True  # the active controller takes a limited number of learners
-        return member.service.leadership == Leadership(quorum.term, quorum.leader_id)
+        if member is None:
+            return True
+        is_full = sum(each.is_learner for each in quorum.observers) >= MAX_LEARNERS
+        is_static = all(each.directory_id is None for each in quorum.voters)
+        if (is_full or is_static) and self._broker is not None and not member.is_voter:
+            return True  # the active controller may not take this learner
+        is_listed = any(
+            each.node_id == self._node_id
+            for each in (*quorum.voters, *(each for each in quorum.observers if each.is_learner))
+        )
+        return is_listed and member.service.leadership == Leadership(quorum.term, quorum.leader_id)
 
     async def _check(self) -> None:
         """Renew the facts, by a check that begins after this call."""

@@ -4,6 +4,9 @@ A dead voter is removed before its successor is added, so no step needs a larger
 that runs is removed after its successor was added. Deaths never take a quorum of three below three voters:
 the dead voter stays a voter until a successor is there. If the successor dies before its promotion, the
 two voters stay two.
+
+A learner gets a vote when it has been up for `autopilot.stabilization.ms`. A cluster that is still forming,
+and has no topic of its users, adds voters at once.
 """
 
 from __future__ import annotations
@@ -26,17 +29,28 @@ class VoteChange(NamedTuple):
     reason: str
 
 
-def next_vote_change(situation: Situation) -> VoteChange | Obstacle | None:
-    """The change that is due, or the reason why a leaving voter stays."""
+def next_vote_change(situation: Situation, *, waits: bool = True) -> VoteChange | Obstacle | None:
+    """The change that is due, or the reason why a leaving voter stays.
+
+    Unless it `waits`, the learners that have just caught up count as stable.
+    """
     roster = situation.roster
     if roster is None or roster.is_changing:
         return None
-    voters = _Voters(situation, roster)
+    voters = _Voters(situation, roster, waits=waits)
     if voters.leaving:
         return voters.replace(min(voters.leaving, key=lambda each: (each.is_alive, each.node_id)))
     if roster.is_dynamic and situation.settings.is_enabled and all(each.is_alive for each in roster.voters):
-        return voters.adjust()
+        change = voters.adjust()
+        is_forming = all(topic.internal for topic in situation.view.image.topics)
+        return _Voters(situation, roster, waits=False).grow() if change is None and is_forming else change
     return None
+
+
+def is_promotion_due(situation: Situation) -> bool:
+    """Whether a learner is about to get a vote, if it only stays up."""
+    change = next_vote_change(situation, waits=False)
+    return isinstance(change, VoteChange) and change.promotes and not situation.settings.is_paused
 
 
 def quorum_size(nodes: int) -> int:
@@ -45,7 +59,7 @@ def quorum_size(nodes: int) -> int:
 
 
 class _Voters:
-    def __init__(self, situation: Situation, roster: Roster) -> None:
+    def __init__(self, situation: Situation, roster: Roster, *, waits: bool) -> None:
         self._roster = roster
         self._image = image = situation.view.image
         self._is_enabled = situation.settings.is_enabled
@@ -61,12 +75,14 @@ class _Voters:
             for each in roster.learners
             if not each.was_removed and each.node_id not in gone and not roster.voter(each.node_id)
         ]
-        self._ready = [
-            each
-            for each in self._learners
-            if each.node_id in standing.steady_learners
-            and (each.node_id in standing.settled or each.node_id not in image.brokers)
-        ]
+
+        def is_ready(learner: RosterEntry) -> bool:
+            node_id = learner.node_id
+            is_steady = node_id in standing.steady_learners if waits else learner.is_caught_up
+            is_settled = node_id in standing.settled if waits else image.is_active(node_id)
+            return is_steady and (is_settled or node_id not in image.brokers)
+
+        self._ready = list(filter(is_ready, self._learners))
 
     def replace(self, voter: RosterEntry) -> VoteChange | Obstacle:
         """The next step for a voter that is drained, unregistered or lost."""
@@ -108,9 +124,8 @@ class _Voters:
             if len(voters) < QUORUM_SIZES[1] and self._may_miss_a_controller():
                 return None
             return VoteChange(worst.node_id, False, f"{nodes} controllers have {_voters(quorum_size(nodes))}")
-        if len(voters) < quorum_size(len(voters) + len(self._ready)):
-            reason = f"{nodes} controllers have {_voters(quorum_size(nodes))}"
-            return VoteChange(self._best_learner().node_id, True, reason)
+        if promotion := self.grow():
+            return promotion
         if self._ready and len(voters) == quorum_size(nodes):
             best = self._best_learner()
             if (
@@ -119,6 +134,14 @@ class _Voters:
             ):
                 return VoteChange(best.node_id, True, f"rack {self._rack(worst)} has too many voters")
         return None
+
+    def grow(self) -> VoteChange | None:
+        """The next promotion, if enough learners are ready for a larger quorum."""
+        if len(self._staying) >= quorum_size(len(self._staying) + len(self._ready)):
+            return None
+        nodes = len(self._staying) + len(self._learners)
+        reason = f"{nodes} controllers have {_voters(quorum_size(nodes))}"
+        return VoteChange(self._best_learner().node_id, True, reason)
 
     def _may_miss_a_controller(self) -> bool:
         """Whether a controller may be down that nobody has retired. Only a broker leaves a trace then."""

@@ -71,3 +71,14 @@ def test_a_voter_counts_as_gone_as_soon_as_its_link_closes() -> None:
     voters = (QuorumReplica(1, 9, NOW, NOW), QuorumReplica(2, 9, NOW, NOW, is_live=False))
     (reason,) = lagging_controllers(QuorumDescription(1, 1, 9, voters, ()), 1, only_own=False)
     assert reason.startswith("voter 2 ")
+
+
+def test_a_new_voter_waits_for_the_second_vote_of_its_pair() -> None:
+    voters = tuple(QuorumReplica(each, 9, NOW, NOW) for each in (1, 2, 3))
+    reasons = [
+        lagging_controllers(
+            QuorumDescription(1, 1, 9, each, (), is_changing=True), 2, only_own=True, is_new=True
+        )
+        for each in (voters[:2], voters)
+    ]
+    assert reasons == [["the voters are changing"], []]

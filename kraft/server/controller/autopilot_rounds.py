@@ -28,7 +28,7 @@ from metadata.autopilot.report import describe
 from metadata.autopilot.settings import AutopilotSettings
 from metadata.autopilot.situation import ReplicaSizes, Situation
 from metadata.autopilot.standstill import Standstill
-from metadata.autopilot.votes import VoteChange, next_vote_change
+from metadata.autopilot.votes import VoteChange, is_promotion_due, next_vote_change
 from metadata.controller.commands.autopilot_commands import SteerReply
 from metadata.controller.decision import ControllerConfig, View
 
@@ -37,7 +37,7 @@ T = TypeVar("T")
 INTERVAL: Final = 0.5
 """Seconds between two looks. A look costs as much as the nodes are many, and most lead to no decision."""
 BUSY_INTERVAL: Final = 0.1
-"""Seconds between two looks for BUSY_TIME after moves have begun. Small replicas are copied that fast."""
+"""Seconds between two looks for BUSY_TIME after moves have begun, or a vote has changed."""
 BUSY_TIME: Final = 2.0
 REST_FACTOR: Final = 3
 """After a decision, the autopilot rests so many times as long as the decision took."""
@@ -107,6 +107,10 @@ class Rounds:
             status = await self._finish(describe(situation, down, service.node_id, silent, self._census))
         return replace(status, history=tuple(reversed(self._journal.history)))
 
+    def is_promotion_due(self) -> bool:
+        """Whether a learner is about to get a vote."""
+        return is_promotion_due(self._situation(self._clock.monotonic()))
+
     async def _round(self) -> float:
         async with self._deciding:
             began = self._clock.monotonic()
@@ -160,6 +164,7 @@ class Rounds:
                 self._journal.note_refused_vote(change, error.message)
         else:
             self._journal.note_vote(change)
+            self._moved_at = self._clock.monotonic()  # the next change is usually due at once
 
     def _situation(self, now: float) -> Situation:
         service, memory = self._service, self._memory

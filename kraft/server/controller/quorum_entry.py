@@ -87,8 +87,14 @@ class QuorumEntry:
         self._monotonic = monotonic
         self._is_needed = asyncio.Event()
         self._knows_removal = False
+        self._has_met_leader = False
         self._logged = ""
         self._events = Events("quorum")
+
+    @property
+    def has_yet_to_apply(self) -> bool:
+        """Whether this learner will ask for a vote, and has had no chance to do so."""
+        return self._settings.auto_join and not self._driver.is_voter and not self._has_met_leader
 
     def voters_changed(self) -> None:
         """Begin the work once the controller is no voter of a static quorum."""
@@ -135,7 +141,7 @@ class QuorumEntry:
                 ),
                 advice=f"Stop it, or add it with `kraft quorum add {own.node_id}`.",
             )
-        self._knows_removal = is_removed
+        self._knows_removal, self._has_met_leader = is_removed, True
         if self._settings.auto_join and not self._driver.is_voter and not is_removed:
             self._links.notify(leader_id, APPLY, None)
 

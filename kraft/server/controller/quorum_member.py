@@ -153,6 +153,11 @@ class QuorumMember:
         return self.driver.is_voter
 
     @property
+    def has_yet_to_apply(self) -> bool:
+        """See `QuorumEntry`."""
+        return self._entry.has_yet_to_apply
+
+    @property
     def has_current_metadata(self) -> bool:
         """Whether the active controller is within reach, and an entry of its term is committed here."""
         status, (_, committed_term) = self.driver.status(), self.driver.last_committed
@@ -275,8 +280,12 @@ class QuorumMember:
 
     def describe_quorum(self) -> QuorumDescription:
         """See `metadata.calls.DESCRIBE_QUORUM`."""
-        roster = self.voters.roster()
-        is_changing = roster is not None and roster.is_changing
+        roster, rounds = self.voters.roster(), self.autopilot.rounds
+        is_changing = roster is not None and (
+            roster.is_changing
+            or self.voters.is_promotion_due(roster)
+            or (rounds is not None and bool(roster.learners) and rounds.is_promotion_due())
+        )
         return msgspec.structs.replace(self._describer.describe(), is_changing=is_changing)
 
 
@@ -295,8 +304,9 @@ def _as_rows(addresses: Mapping[int, tuple[str, int]]) -> list[list[object]]:
 
 def _log_refusal(peer: int, reason: str) -> None:
     advice = (
-        "Stop the controllers that have wrong voters, or that began with empty directories or from an "
-        "earlier image. Empty their directories."
+        "If an address leads to another cluster's node, correct it; the links recover by themselves. "
+        "Otherwise stop the controllers that have wrong voters, or that began with empty directories or from "
+        "an earlier image. Empty their directories."
     )
     Events("quorum").error("quorum.peer_refused", peer=peer, reason=reason, advice=advice)
 

@@ -272,6 +272,10 @@ class VoterManager:
                 return
             await self._repair(repair)
 
+    def is_promotion_due(self, roster: Roster) -> bool:
+        """Whether a learner that has asked for a vote is about to get one."""
+        return roster.is_dynamic and isinstance(self._due_repair(roster), Promote)
+
     def _due_repair(self, roster: Roster) -> VoterRepair | None:
         marks, applicants = self._service.image.controller_marks, self._applicants()
         if not self._keeps_odd:

@@ -13,7 +13,8 @@ from kafkawire.steps import run_to_end
 from metadata.autopilot.decide import decide
 from metadata.autopilot.memory import PROGRESS_INTERVAL, AutopilotMemory
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.votes import next_vote_change, quorum_size
+from metadata.autopilot.situation import NodeStates
+from metadata.autopilot.votes import is_promotion_due, next_vote_change, quorum_size
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.roster import Roster, RosterEntry
 from tests.example_counts import scaled
@@ -70,6 +71,22 @@ def test_two_voters_stay_two_if_the_successor_of_the_third_dies(brokers: tuple[i
     cluster.fence(*brokers[3:])
     cluster.roster = Roster(1, tuple(RosterEntry(each, UUID(int=each), "", 0) for each in (1, 2)))
     assert next_vote_change(cluster.situation()) is None
+
+
+@pytest.mark.parametrize(("nodes", "is_due"), [(2, False), (3, True)])
+@pytest.mark.parametrize("has_topic", [False, True])
+def test_new_learners_get_their_votes_at_once_only_in_a_forming_cluster(
+    nodes: int, is_due: bool, has_topic: bool
+) -> None:
+    cluster = AutopilotCluster(*range(1, nodes + 1))
+    if has_topic:
+        cluster.topic("t", 1)
+    seat(cluster, [1])
+    just_started = replace(cluster.situation(), standing=NodeStates())
+    assert is_promotion_due(just_started) == is_due
+    assert (next_vote_change(just_started) is not None) == (is_due and not has_topic)
+    paused = replace(just_started.settings, is_paused=True)
+    assert not is_promotion_due(replace(just_started, settings=paused))
 
 
 def test_a_drain_takes_three_voters_to_one() -> None:
