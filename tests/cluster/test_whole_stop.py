@@ -72,3 +72,15 @@ async def test_a_follower_that_joins_many_isrs_gets_one_line_for_many(tmp_path: 
         await until(partial(has_logged, nodes.processes[1].log_path, "isr.expanded"))
         await nodes.processes[3].start(TIMEOUT)
         await until(partial(has_logged, nodes.processes[1].log_path, "isr.completed"))
+
+
+async def test_brokers_do_not_wait_for_each_other_when_their_controller_is_gone(tmp_path: Path) -> None:
+    roles = {1: "controller", 2: "broker", 3: "broker"}
+    plan = ClusterPlan(tuple(NodePlan(n, roles[n], reserve_port(), reserve_port()) for n in roles), tmp_path)
+    async with forked_cluster(plan) as nodes:
+        await nodes.start(TIMEOUT)
+        assert await nodes.processes[1].terminate(TIMEOUT) == 0
+        assert await nodes.processes[2].terminate(TIMEOUT) == 0
+        log = nodes.processes[2].log_path.read_text()
+    assert "broker.left_uncontrolled" in log
+    assert f"waited={LEAVE_TIMEOUT:.0f}" not in log

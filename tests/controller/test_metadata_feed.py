@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -73,7 +74,8 @@ async def test_who_is_far_behind_gets_many_batches_together() -> None:
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
         await quorum.reply_of(node.service.execute(CreateTopics((topic,))))
     leader, *items = await items_of(node)
-    assert leader == {"leader": node.node_id, "term": node.service.leadership.term}
+    origin = str(node.service.image.metadata_id)
+    assert leader == {"leader": node.node_id, "term": node.service.leadership.term, "origin": origin}
     batches = [batch for item in items for batch in item["batches"]]
     assert 1 < len(items) < len(batches)
     expected = 0
@@ -90,7 +92,7 @@ async def test_a_broker_takes_an_item_as_one_change() -> None:
     quorum, node = await with_broker()
     await quorum.reply_of(node.service.execute(CreateTopics((NewTopic("orders", 3, 1),))))
     follower = Follower()
-    feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
+    feed = MetadataFeed({}, follower, lambda: None, on_leader=lambda leader_id: None)
     items = await items_of(node)
     for item in items:
         await feed._take(item)
@@ -107,7 +109,7 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
     _, *pieces = await items_of(node)
     assert max(len(item["snapshot"]) for item in pieces) <= ITEM < len(node.service.take_snapshot()())
     follower = Follower()
-    feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
+    feed = MetadataFeed({}, follower, lambda: None, on_leader=lambda leader_id: None)
     for item in pieces:
         assert follower.images == 0
         await feed._take(item)
@@ -118,7 +120,7 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
 async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics(monkeypatch) -> None:
     quorum, node = await with_broker()
     follower = Follower()
-    feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
+    feed = MetadataFeed({}, follower, lambda: None, on_leader=lambda leader_id: None)
     images, threads, load = [], [], feed._loader.load_snapshot
 
     def load_and_note_thread(*arguments: Any) -> Any:
@@ -158,7 +160,7 @@ async def test_a_broker_that_starts_over_publishes_no_older_image() -> None:
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
         await quorum.reply_of(node.service.execute(CreateTopics((topic,))))
     follower = Follower()
-    feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
+    feed = MetadataFeed({}, follower, lambda: None, on_leader=lambda leader_id: None)
     items = await items_of(node)
     await feed._follow(Controller(["no item of a feed"]))  # type: ignore[arg-type]
     await feed._follow(Controller([*items, "no item of a feed"]))  # type: ignore[arg-type]
@@ -173,9 +175,21 @@ async def test_a_broker_that_starts_over_publishes_no_older_image() -> None:
 
 async def test_a_level_of_a_newer_release_ends_the_feed() -> None:
     record = encode_record(FeatureLevelRecord(CLUSTER_VERSION, 99))
-    feed = MetadataFeed({}, Follower(), on_leader=lambda leader_id: None)
+    feed = MetadataFeed({}, Follower(), lambda: None, on_leader=lambda leader_id: None)
     with pytest.raises(UnknownRecordError, match="start the node with the newer release"):
         await feed._follow_until_switch(Controller([{"batches": [[0, 1, [record]]]}]))  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+async def test_a_broker_takes_nothing_from_a_controller_of_another_cluster(is_own: bool) -> None:
+    _, node = await with_broker()
+    doubts: list[str] = []
+    controller: Any = Controller(await items_of(node))
+    controller.distrust = doubts.append
+    follower, leaders = Follower(), list[int | None]()
+    own = node.service.image.metadata_id if is_own else UUID(int=7)
+    await MetadataFeed({}, follower, lambda: own, leaders.append)._follow(controller)
+    assert (bool(follower.images), bool(leaders), not doubts) == (is_own, is_own, is_own)
 
 
 class Silent:
@@ -200,7 +214,7 @@ class Silent:
 async def test_a_broker_leaves_a_controller_for_the_active_one() -> None:
     """The current controller may be disconnected from the quorum and never get updates."""
     standby, active = Silent(1), Silent(2)
-    feed = MetadataFeed({1: standby, 2: active}, Follower(), on_leader=lambda leader_id: None)  # type: ignore[dict-item]
+    feed = MetadataFeed({1: standby, 2: active}, Follower(), lambda: None, on_leader=lambda leader_id: None)  # type: ignore[dict-item]
     following = asyncio.create_task(feed.run())
     async with asyncio.timeout(10):
         await standby.followed.wait()

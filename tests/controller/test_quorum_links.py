@@ -24,6 +24,9 @@ class Driver:
     def receive(self, peer: int, message: RaftMessage) -> None:
         self.received.append(message)
 
+    def refuses(self, peer: int) -> bool:
+        return False
+
 
 async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -> None:
     handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)

@@ -25,6 +25,7 @@ from kraft.server.broker.cluster.heartbeats import Heartbeats
 from kraft.server.broker.cluster.isolation import Isolation, isolation_timeout
 from kraft.server.broker.cluster.lifecycle import (
     LEAVING_INTERVAL,
+    RECONNECT_TIME,
     BrokerLifecycle,
     HeartbeatSources,
     heartbeat_settings,
@@ -530,7 +531,9 @@ class BrokerServer:
         self._eraser = LogEraser(base, self._maintenance.durability)
         self._liveness = _liveness(base, self._replication, self._roles_changed)
         self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
-        self._feed = MetadataFeed(links.peers, self, self._leader_changed, links.follow)
+        self._feed = MetadataFeed(
+            links.peers, self, lambda: base.directories.memory.metadata_id, self._leader_changed, links.follow
+        )
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
@@ -708,9 +711,14 @@ class BrokerServer:
                 return
             await asyncio.sleep(LEAVING_INTERVAL / 5)
 
-    def _is_abandoned(self) -> bool:
-        """Whether most controllers and all other brokers are gone, as for the last node of a cluster."""
-        return self._lacks_quorum() and not any(map(self._is_linked_to, self.metadata.image.brokers))
+    def _is_abandoned(self, waited: float) -> bool:
+        """Whether most controllers are gone, and none has replied in the `waited` seconds or lately.
+
+        The links get a moment to reconnect, unless no other broker is left that could take over.
+        """
+        is_silent = min(waited, self.controller.silence()) >= RECONNECT_TIME
+        is_last = not any(map(self._is_linked_to, self.metadata.image.brokers))
+        return self._lacks_quorum() and (is_silent or is_last)
 
     def _lacks_quorum(self) -> bool:
         controllers = self.controller_links.peers.values()

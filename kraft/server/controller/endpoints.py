@@ -235,11 +235,12 @@ class ControllerEndpoints:
         while True:
             changed = self._changed
             leadership = self._service.leadership
-            if sent != (state := (leadership, self._voters, self._generation())):
+            if sent != (state := (leadership, self._voters, self._generation(), self._service.origin)):
                 sent = state
                 item = {"leader": leadership.leader_id, "term": leadership.term} | self._voters
+                item["origin"] = sent[3]
                 yield CallResult(item | {"generation": sent[2]} if sent[2] else item)
-                continue  # no record may precede the news of its generation
+                continue  # no record may precede the news of its generation and origin
             image = self._service.image
             batches = self._service.batches_from(offset) if offset <= image.next_offset else []
             if batches is None:

@@ -2,17 +2,21 @@
 
 Each controller sends on its outgoing links and receives on its incoming links. A peer counts as connected
 while the outgoing link is open. So the sending side detects a one-way network failure.
+
+A name may lead to a node of another cluster for a while, even with the same cluster id. So a link is closed
+when its messages are refused, and dialled again when another process than the dialled one calls as that peer.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal
 
 from kraft.server.quorum.links import LinkListener, RaftMessage
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from kraft.server.transport.client.client import MakePeer, Peer
+from kraft.server.transport.client.client import DISTRUSTED_FOR, MakePeer, Peer
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
 
@@ -41,6 +45,8 @@ class TransportLinks:
         self._incoming: dict[int, Link] = {}
         self._superseded: set[Link] = set()
         """Superseded links that are not closed yet."""
+        self._refused: set[Link] = set()
+        """Links from other quorums that are not closed yet."""
         self._closing = OwnedTasks()
 
     def register(self, handlers: Handlers) -> None:
@@ -121,7 +127,25 @@ class TransportLinks:
                 known.on_close(partial(self._superseded.discard, known))
                 known.close()
             self._incoming[link.peer_id] = link
+            self._check_dialled(link)
         for observer in self.observers:
             observer("received", value)
         self.heard.add(link.peer_id)
-        self._listener().receive(link.peer_id, value)
+        listener = self._listener()
+        listener.receive(link.peer_id, value)
+        if listener.refuses(link.peer_id) and link not in self._refused:
+            self._part_from(link)
+
+    def _check_dialled(self, link: Link) -> None:
+        """Distrust the outgoing link if it leads to another process than `link` comes from."""
+        peer = self.peers.get(link.peer_id)
+        if peer and peer.reached_incarnation and link.peer_incarnation and not self._is_dialled(link):
+            peer.distrust("another process has called with this node id")
+
+    def _part_from(self, link: Link) -> None:
+        """Close the links to and from a process of another quorum. Both sides then dial again."""
+        self._refused.add(link)
+        link.on_close(partial(self._refused.discard, link))
+        link.on_close(asyncio.get_running_loop().call_later(DISTRUSTED_FOR, link.close).cancel)
+        if self._is_dialled(link):
+            self.peers[link.peer_id].distrust("the peer belongs to another quorum")

@@ -383,6 +383,10 @@ class QuorumDriver:
         identity.refused.pop(peer, None)
         return True
 
+    def refuses(self, peer: int) -> bool:
+        """Whether the latest messages from `peer` have come from another quorum."""
+        return peer in self.identity.refused
+
     def link_opened(self, peer: int) -> None:
         """Messages can be exchanged with `peer`."""
         if self._is_started:

@@ -21,6 +21,8 @@ class LinkListener(Protocol):
 
     def receive(self, peer: int, message: RaftMessage) -> None: ...
 
+    def refuses(self, peer: int) -> bool: ...
+
 
 class QuorumLinks(Protocol):
     """Connections to the nodes in `QuorumDriver.addresses`. The implementation opens and reopens them."""

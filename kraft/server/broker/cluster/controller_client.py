@@ -160,6 +160,7 @@ class ControllerClient:
                     continue
                 except KafkaError as error:
                     if _ends_broker(method, error) and await self._is_disowned(peer):
+                        peer.distrust("the other controllers do not follow this controller")
                         self._silent = peer.peer_id
                         continue
                     self._replied(peer)
@@ -182,7 +183,8 @@ class ControllerClient:
     async def _is_disowned(self, refuser: Peer) -> bool:
         """Whether other controllers reply, and none of them follows `refuser`.
 
-        A controller from an earlier image of its machine may have elected itself.
+        A controller from an earlier image of its machine may have elected itself, or the link may lead to
+        another cluster.
         """
         others = [each for each in self.peers.values() if each is not refuser and each.connected]
         asked = (each.call(KNOWN_QUORUM, None, timeout=_WITNESS_TIMEOUT) for each in others)

@@ -35,6 +35,8 @@ _REJOIN_KEY = "broker.rejoin.epoch"
 
 LEAVING_INTERVAL = 0.05
 """Seconds between the heartbeats of a broker that shuts down."""
+RECONNECT_TIME = 1.0
+"""Seconds for which a broker that shuts down waits for lost links to the controllers: two redials."""
 HEARTBEATS_PER_SESSION = 3
 """Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
 
@@ -244,10 +246,10 @@ class BrokerLifecycle:
             self.shortened_logs = ()
             self.unfenced.set()
 
-    async def leave(self, timeout: float, is_abandoned: Callable[[], bool] = bool) -> bool:
+    async def leave(self, timeout: float, is_abandoned: Callable[[float], bool]) -> bool:
         """Request a controlled shutdown. Returns whether the leaderships moved within `timeout` seconds.
 
-        The wait ends early once the broker `is_abandoned`: nobody is left to take over.
+        The wait ends early once no controller can grant it. `is_abandoned` gets the seconds waited so far.
         """
         self._wants_shutdown = True
         self._settings = replace(self._settings, interval=min(self._settings.interval, LEAVING_INTERVAL))
@@ -256,7 +258,7 @@ class BrokerLifecycle:
         began = now()
         while not self._may_stop.is_set():
             waited = now() - began
-            if waited >= timeout or (waited >= LEAVING_INTERVAL and is_abandoned()):
+            if waited >= timeout or (waited >= LEAVING_INTERVAL and is_abandoned(waited)):
                 self._events.warning("broker.left_uncontrolled", waited=round(min(waited, timeout), 2))
                 return False
             with contextlib.suppress(TimeoutError):

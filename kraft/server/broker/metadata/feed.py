@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
+from uuid import UUID
 
 import msgspec
 
@@ -35,6 +36,7 @@ class MetadataFeed(Part):
     """Passes each new image to `publisher`, and calls `on_leader` when the active controller changes.
 
     `on_voters` gets the voters of a dynamic quorum, and whether the active controller has named them.
+    `metadata_id` returns the id of the metadata log that this broker's logs belong to, if it is known.
     """
 
     runs_from = Stage.STARTED
@@ -43,11 +45,13 @@ class MetadataFeed(Part):
         self,
         peers: Mapping[int, Peer],
         publisher: MetadataPublisher,
+        metadata_id: Callable[[], UUID | None],
         on_leader: Callable[[int | None], None],
         on_voters: Callable[[Addresses, bool], None] = lambda _voters, _is_active: None,
     ) -> None:
         self._peers = peers
         self._publisher = publisher
+        self._metadata_id = metadata_id
         self._on_leader = on_leader
         self._on_voters = on_voters
         self._loader = MetadataLoader([publisher])
@@ -103,6 +107,9 @@ class MetadataFeed(Part):
         self._events.debug("feed.following", controller=peer.peer_id, offset=offset)
         async with contextlib.aclosing(peer.stream(METADATA_FEED, offset)) as items:
             async for item in items:
+                if self._is_of_another_cluster(item.value):
+                    peer.distrust("the controller has another cluster's metadata log")
+                    return
                 if not self._is_of_own_generation(peer, item.value):
                     return
                 try:
@@ -115,6 +122,11 @@ class MetadataFeed(Part):
                     self._events.error("feed.malformed", controller=peer.peer_id, reason=str(error))
                     self._start_over()
                     return
+
+    def _is_of_another_cluster(self, value: Any) -> bool:
+        """Whether the item names another metadata log. Releases before 0.21.0 name none."""
+        origin, own = value.get("origin") if isinstance(value, dict) else None, self._metadata_id()
+        return origin is not None and own is not None and origin != str(own)
 
     def _is_of_own_generation(self, peer: Peer, value: Any) -> bool:
         """False for a controller from before a recovery of the quorum.

@@ -15,6 +15,7 @@ import msgspec
 from yarl import URL
 
 from kraft.process.events import Events
+from kraft.process.name_lookups import CACHE_SECONDS
 from kraft.server.backoff import Backoff
 from kraft.server.system.sending import CAN_PROBE
 from kraft.server.transport import before_0_5, handshake
@@ -48,6 +49,13 @@ from kraft.server.transport.security import (
 _REMEMBERED_REASONS: Final = 8
 RARE_REDIAL: Final = 30.0
 """Seconds between the dials of a peer that is known to be absent."""
+
+DISTRUSTED_FOR: Final = CACHE_SECONDS
+"""Seconds from the sign of a wrong peer until its link is closed.
+
+By then, the lookup that has led to this peer has expired. The delay also spaces the dials while a name stays
+wrong, and gives the two nodes time to tell each other what does not match.
+"""
 
 _NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 """What OpenSSL's releases make of an HTTP response."""
@@ -159,6 +167,7 @@ class Peer:
         self._first_dial: FirstDial | None = None
         self._rests = False
         self._is_absent = False
+        self._distrust: asyncio.TimerHandle | None = None
         self._events = Events("transport", node=self_id, peer=peer_id)
         self._bug_log = BugLog(self._events)
         self._logged: deque[str] = deque(maxlen=_REMEMBERED_REASONS)
@@ -265,6 +274,12 @@ class Peer:
         """Dial again, because the peer seems to hang. A resting link would not notice that for minutes."""
         if isinstance(self._state, Up) and self._state.connection.is_resting:
             self._state.connection.drop(PeerUnavailable(reason))
+
+    def distrust(self, reason: str) -> None:
+        """Dial again after a new lookup, because the link may lead to the wrong node; see DISTRUSTED_FOR."""
+        if isinstance(self._state, Up) and self._distrust is None:
+            drop, loop = self._state.connection.drop, asyncio.get_running_loop()
+            self._distrust = loop.call_later(DISTRUSTED_FOR, drop, PeerUnavailable(reason))
 
     def set_absent(self, is_absent: bool) -> None:
         """Dial rarely while the peer is known to be absent, and at once when it is back."""
@@ -420,6 +435,9 @@ class Peer:
             await asyncio.wait((running,))
             self._state = Down(reason)
             self._is_up.clear()
+            if self._distrust is not None:
+                self._distrust.cancel()
+                self._distrust = None
             self._log(reason)
             self._run_callback(self._on_down)
 
