@@ -72,7 +72,7 @@ class Census:
         if self._is_updating or self._has_other_racks(image):  # the last update may have been abandoned
             self._forget()
         self._is_updating = True
-        self._rack_of.update((broker_id, each.rack) for broker_id, each in image.brokers.items())
+        self._rack_of = _racks_of(image)
         self._racks = {each.rack for each in image.brokers.values()}
         for broker_id in sorted({*self._sizes, *sizes}):
             yield from self._resize(broker_id, sizes.get(broker_id, {}))
@@ -89,10 +89,10 @@ class Census:
         self._image, self._is_updating = image, False
 
     def _has_other_racks(self, image: MetadataImage) -> bool:
-        """Whether a rack has come or gone, or a broker has taken its replicas to another rack."""
-        return self._racks != {each.rack for each in image.brokers.values()} or any(
-            self._rack_of.get(broker_id) != each.rack and self._image.topics.has(broker_id)
-            for broker_id, each in image.brokers.items()
+        """Whether a rack has come or gone, or a broker with replicas has another rack, or none any more."""
+        before, now = self._rack_of, _racks_of(image)
+        return self._racks != {*now.values()} or any(
+            before.get(each) != now.get(each) and self._image.topics.has(each) for each in {*before, *now}
         )
 
     def size_on(self, broker_id: int, topic: str, number: int) -> int:
@@ -198,6 +198,10 @@ class Census:
             return False
         in_rack = Counter[str | None](racks)
         return any(in_rack[each] <= max(in_rack.values()) - 2 for each in self._racks)
+
+
+def _racks_of(image: MetadataImage) -> dict[int, str | None]:
+    return {broker_id: each.rack for broker_id, each in image.brokers.items()}
 
 
 def _target(partition: PartitionImage) -> tuple[int, ...]:

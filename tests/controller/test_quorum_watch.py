@@ -49,3 +49,11 @@ def test_a_pause_of_this_process_is_no_loss(caplog: pytest.LogCaptureFixture) ->
 def test_new_addresses_have_a_remedy(caplog: pytest.LogCaptureFixture, is_dynamic: bool, key: str) -> None:
     (missing,) = logged(caplog, QuorumView(None, (), (), is_dynamic=is_dynamic))
     assert f"set controller.quorum.{key} to the new addresses" in missing
+
+
+def test_an_ordinary_failover_with_long_timeouts_is_no_loss(caplog: pytest.LogCaptureFixture) -> None:
+    config = QuorumConfig.tuned(1, (1, 2, 3), election_timeout=2.4, majority_timeout=2.0)
+    watch = QuorumWatch(config, 0.0)
+    for step in range(11):
+        watch.check(QuorumView(2, (2, 3), ()), step / 10 * config.election_timeout_max)
+    assert caplog.records == []

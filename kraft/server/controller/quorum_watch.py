@@ -11,7 +11,7 @@ from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.identity import listed
 
 REPORT_AFTER = 2.0
-"""Seconds without a leader before the loss is logged. Elections take less."""
+"""Seconds without a leader before the loss is logged, unless two election timeouts take longer."""
 REPEAT_AFTER = 10.0
 """Seconds before another reason for the same loss is logged."""
 
@@ -34,6 +34,7 @@ class QuorumWatch:
 
     def __init__(self, config: QuorumConfig, now: float) -> None:
         self._config = config
+        self._patience = max(REPORT_AFTER, 2 * config.election_timeout_max)
         self._leader_seen_at = self._checked_at = now
         self._heard_at: dict[int, float] = {}
         self._logged: tuple[str, float] | None = None
@@ -56,7 +57,7 @@ class QuorumWatch:
             self._logged, self._leader_seen_at = None, now
         elif follows and was_paused:  # the leader's messages may be unread
             self._leader_seen_at = now
-        elif voters and now - self._leader_seen_at >= REPORT_AFTER:
+        elif voters and now - self._leader_seen_at >= self._patience:
             self._report(view, voters, now)
 
     def _report(self, view: QuorumView, voters: Sequence[int], now: float) -> None:
@@ -85,7 +86,7 @@ class QuorumWatch:
                 state = "in another quorum"
             elif peer not in view.connected:
                 state = "not reachable"
-            elif now - self._heard_at[peer] >= REPORT_AFTER:
+            elif now - self._heard_at[peer] >= self._patience:
                 state = "connected but silent (hangs, cannot connect to this controller, or refuses it)"
             else:
                 state = "in contact but no leader for this controller (follows another, or cannot elect yet)"

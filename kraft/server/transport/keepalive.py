@@ -33,7 +33,8 @@ RESTING_DEAD_AFTER: Final = 180.0
 CLIENT_PROBES_AFTER: Final = 2
 SERVER_PROBES_AFTER: Final = 6
 """Seconds of silence on a resting link before the kernel's first probe. Only clients report broken links."""
-_PROBE_PATIENCE: Final = 2
+PROBE_PATIENCE: Final = 4
+"""Probes, one a second, that must fail in a row. With 5 % packet loss, two do so once in 100 times."""
 
 
 class Silence(NamedTuple):
@@ -97,7 +98,7 @@ class Keepalive:
         self._interval = RESTING_DEAD_AFTER / CHECKS
         if (found := self._find()) is not None:
             with contextlib.suppress(OSError):  # the link just closed
-                probe_when_idle(found.setsockopt, probe_after, _PROBE_PATIENCE)
+                probe_when_idle(found.setsockopt, probe_after, PROBE_PATIENCE)
 
     def _check_within(self, seconds: float) -> None:
         now = self._loop.time()

@@ -103,6 +103,8 @@ async def test_a_link_rests_on_both_ends_once_the_cluster_is_large(
     probed = state.connection._socket.get_extra_info("socket")
     assert probed.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
     assert probed.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == CLIENT_PROBES_AFTER
+    probes = probed.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) / 1000 - CLIENT_PROBES_AFTER
+    assert (1 - 0.95**2) ** probes < 1e-3, "a packet loss of 5 % rarely breaks the link"
 
 
 async def test_a_link_to_an_earlier_release_does_not_rest(

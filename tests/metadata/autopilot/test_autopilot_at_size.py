@@ -13,6 +13,7 @@ from metadata.autopilot.decide import Plan, decide
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.report import describe
 from metadata.autopilot.survey import MAX_COPIES, MAX_RUNNING
+from metadata.controller.commands.all_commands import UnregisterBroker
 from metadata.controller.commands.autopilot_commands import SetDrain
 from metadata.records import MoveReason
 from tests.counted_calls import calls_of
@@ -131,3 +132,15 @@ def test_an_abandoned_decision_leaves_no_wrong_counts() -> None:
     abandoned.close()
     run_to_end(census.update(situation.view.image, situation.sizes))
     assert (census.totals[1].replicas, census.totals[1].bytes) == (500, 500_000)
+
+
+def test_a_census_forgets_the_rack_of_an_unregistered_broker() -> None:
+    cluster = AutopilotCluster(1, 2, 3, 4, racks=dict(enumerate("aabb", 1)))
+    cluster.topic("t", 8, 3)
+    kept, new = Census(), Census()
+    run_to_end(kept.update(cluster.image, {}))
+    cluster.fence(1)
+    cluster.ask(UnregisterBroker(1))
+    for census in (kept, new):
+        run_to_end(census.update(cluster.image, {}))
+    assert (+kept.partners, kept.short_of_racks) == (+new.partners, new.short_of_racks)
