@@ -165,3 +165,18 @@ async def test_a_controller_that_has_caught_up_by_a_snapshot_gives_the_first_rep
     await quorum.until(lambda: node.newest_driver().resign(late.node_id))
     await quorum.until(lambda: late.service.active)
     assert await quorum.reply_of(late.service.execute_once(CREATE_ALL, FIRST)) == first
+
+
+async def test_a_command_that_a_hand_over_holds_back_is_left_to_the_successor(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    quorum, node = await with_broker()
+    assert node.newest_driver().resign()
+    held = node.service.execute_once(create("orders"), FIRST)
+    await quorum.until(held.done)
+    assert held.exception() is not None
+    successor = await quorum.active()
+    assert "orders" not in successor.service.image.topics
+    reply = await quorum.reply_of(successor.service.execute_once(create("orders"), FIRST))
+    assert result_of(reply) is ErrorCode.NONE
+    assert "proposal_lost" not in caplog.text

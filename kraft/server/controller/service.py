@@ -399,7 +399,10 @@ class ControllerService:
     def _void(self, state: _Active, outcome: ProposalOutcome) -> None:
         """Invalidate all decisions that depend on a lost proposal."""
         if self._state is state:
-            self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)
+            # Each hand-over holds proposals back, which no log has got and the successor decides anew.
+            was_held = outcome is ProposalOutcome.REJECTED and self._log().leadership.term > state.term
+            if not was_held:
+                self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)
             self._resign()
             self._notify_of_change()
 
