@@ -11,6 +11,7 @@ Source: Microsoft's "Naming Files, Paths, and Namespaces", and the pages of Move
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import re
 from collections import Counter
@@ -177,6 +178,9 @@ class WindowsDisk:
 
     def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
         """See `Storage`."""
+
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        return contextlib.nullcontext()
 
     def dirty_pages(self) -> Sequence[DirtyPages]:
         return ()

@@ -7,6 +7,7 @@ may end inside a write, or random 512-byte sectors. `kill` models a killed proce
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import Protocol
@@ -424,6 +425,9 @@ class MemoryStorage:
 
     def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
         """Do nothing: a crash may keep or lose any unsynced bytes."""
+
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        return contextlib.nullcontext()
 
     def dirty_pages(self) -> Sequence[DirtyPages]:
         return ()

@@ -149,6 +149,9 @@ class Storage(Protocol):
     def allocate(self, path: str, size: int) -> None:
         """Create or resize a file so that it occupies `size` bytes of the disk. Never uses `MakeRoom`."""
 
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        """A lock among the threads that use this storage. It does nothing if there is only one thread."""
+
 
 def _failed_sync(error: OSError, path: str) -> StorageError:
     """A sync that finds no space has lost data like any failed sync, so freeing space does not mend it."""
@@ -252,7 +255,7 @@ def write_paced(file: File, position: int, data: Buffer) -> None:
 
 
 class LocalStorage:
-    """The disk of this machine; see `Storage`."""
+    """The disk of this machine, for one thread; see `Storage`."""
 
     cache: PageCache = system_cache()
     reserves_device_names = False
@@ -424,6 +427,9 @@ class LocalStorage:
                 os.close(descriptor)
         except OSError as error:
             raise storage_error(error, path) from error
+
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        return contextlib.nullcontext()
 
 
 def _is_written_to(device: int, file: File) -> bool:

@@ -17,7 +17,6 @@ The entries ascend by position. Any of them may be missing or invalid.
 from __future__ import annotations
 
 import contextlib
-import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
@@ -105,7 +104,7 @@ class Entries:
         self._next_offset = self._epoch = -1
         self._saved_to = 0
         """The entries below this position are in the file. A thread raises it while it holds `_lock`."""
-        self._lock = threading.Lock()
+        self._lock = files.storage.new_lock()
         self._places: dict[int, int] = {}
         """The slots at which recent reads have ended, by the position of the next batch."""
 

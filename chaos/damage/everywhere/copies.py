@@ -83,7 +83,8 @@ class DiskBefore:
 
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""
-        storage, copies, keeps_entries = self._storage, [], True
+        storage, keeps_entries = self._storage, True
+        copies: list[Copy] = []
         for path, before in self._files.items():
             after = storage.on_medium(path) if storage.exists(path) else b""
             if path.endswith(ENTRIES) and after != before:

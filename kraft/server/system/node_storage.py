@@ -35,6 +35,9 @@ class NodeStorage(LocalStorage):
         self._closing = threading.Lock()
         self._thread = ThreadPoolExecutor(1, "freeing")
 
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        return threading.Lock()
+
     def remove(self, path: str) -> None:
         with self._holding(path):
             super().remove(path)

@@ -196,6 +196,9 @@ class WindowsStorage:
     def write_back(self, file: File, position: int, size: int, *, wait: bool) -> None:
         """Do nothing: Windows writes no single range."""
 
+    def new_lock(self) -> contextlib.AbstractContextManager[object]:
+        return threading.Lock()
+
     def dirty_pages(self) -> Sequence[DirtyPages]:
         return ()
 
