@@ -10,7 +10,7 @@ from __future__ import annotations
 from logstore.busy import Busy
 from logstore.changes import Change, ChangeKind
 from logstore.content import LogContent
-from logstore.disk.files import LOG, path_of, write_whole
+from logstore.disk.files import ENTRIES, LOG, path_of, write_whole
 from logstore.disk.storage import StorageError
 
 
@@ -47,19 +47,23 @@ def rolling(content: LogContent) -> Change:
     yield from content.saving_entries()
     segments, offset = content.segments, content.end_offset
     storage, path = segments.files.storage, path_of(content.directory, offset, LOG)
+    entries_path, keeps_entries = path_of(content.directory, offset, ENTRIES), content.config.keeps_entries
     save_snapshot = None if content.is_barred else content.snapshots.saving(offset, content.producers)
     save_indexes = segments.active.saving()
 
     def write() -> list[str]:
         unsynced = [*([save_snapshot()] if save_snapshot else []), *save_indexes()]
         write_whole(storage, path, b"")
+        if keeps_entries:  # or else the first append would create the file, on the event loop
+            write_whole(storage, entries_path, b"")
         return unsynced
 
     try:
         unsynced = yield from content.changes.in_thread(write)
         segments.roll(offset, content.config, content.now_ms)
     except StorageError:
-        storage.remove(path)  # a recovery would end the old segment at this offset
+        for each in (entries_path, path):  # a recovery would end the old segment at this offset
+            storage.remove(each)
         raise
     content.durability.unsynced += unsynced
     content.durability.names_changed = True

@@ -119,6 +119,8 @@ class LogLoader:
     def begin(self) -> LoadedLog:
         """Create a log in a new, empty directory. Raises StorageError."""
         self._segments.append(self._open(0))
+        if self._config.keeps_entries:
+            self._storage.open(self._segments[0].path(ENTRIES), create=True).close()
         return self._log
 
     def load(
@@ -207,7 +209,7 @@ class LogLoader:
         last = self._segments[-1]
         with contextlib.suppress(CorruptIndexError, KafkaError):
             has_batches = last.file.size() > 0
-            is_whole = last.load_last() if has_batches else not self._storage.exists(last.path(ENTRIES))
+            is_whole = last.load_last() if has_batches else last.entries.is_unwritten()
             return is_whole and recovery_point in (0, last.next_offset)
         return False
 

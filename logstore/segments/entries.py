@@ -230,6 +230,14 @@ class Entries:
 
         return self._reading(read) or StoredEntries(False, 0)
 
+    def is_unwritten(self) -> bool:
+        """Whether the file is missing or empty, as beside a segment that never had a batch."""
+        try:
+            with contextlib.closing(self._files.storage.open(self.path)) as file:
+                return not file.size()
+        except FileNotFoundError:
+            return True
+
     def saved_from(self, position: int, most: int) -> list[Entry]:
         """The file's first valid entries from `position` on: at most `most`. Any thread may call."""
         return self._reading(partial(self._read_from, position, most)) or []
