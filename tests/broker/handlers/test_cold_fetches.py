@@ -44,8 +44,9 @@ async def test_only_the_reader_of_cold_records_waits_for_the_disk(
             integrity.end_freshness()
             aged.append(integrity.fresh_from)
 
-    def fetch(count: int) -> bytes:
-        limits = {"min_bytes": 1, "max_bytes": 1 << 22, "partition_max_bytes": 400_000, "max_wait_ms": 0}
+    def fetch(count: int, min_bytes: int = 1) -> bytes:
+        limits = {"max_bytes": 1 << 22, "partition_max_bytes": 400_000, "max_wait_ms": 0}
+        limits["min_bytes"] = min_bytes
         return long_request(ApiKey.FETCH, "topics.partitions", count, 12, fetch_offset=0, **limits)
 
     monkeypatch.setattr(Integrity, "age", age_the_first_partition)
@@ -63,8 +64,11 @@ async def test_only_the_reader_of_cold_records_waits_for_the_disk(
         await until(lambda: aged, any)
         nodes.disks[node.node_id].cache = cache
         cold = asyncio.create_task(ask(node.kafka_port, fetch(1)))
+        single_look = asyncio.create_task(ask(node.kafka_port, fetch(3, min_bytes=0)))
         mixed = (await ask(node.kafka_port, fetch(2))).responses[0].partitions
         assert [(each.error_code, len(each.records)) for each in mixed] == [(0, 0), (0, len(records))]
         assert not cold.done()
         cache.is_free.set()
         assert (await cold).responses[0].partitions[0].records == mixed[1].records
+        looked_at = (await single_look).responses[0].partitions
+        assert [len(each.records or b"") for each in looked_at] == [len(records), len(records), 0]

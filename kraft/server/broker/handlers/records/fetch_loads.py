@@ -17,7 +17,7 @@ from logstore.steps import RemoteLoad
 
 WAIT_WITH_RECORDS: Final = 0.25
 WAIT_WITHOUT_RECORDS: Final = 5.0
-"""Seconds for which a response waits for loads. Fresh records and errors do not wait."""
+"""Seconds for which a response waits for loads. Fresh records and errors wait only in a single look."""
 
 
 class FetchLoads:
@@ -42,7 +42,8 @@ class FetchLoads:
             if index not in self._running and not load.is_done:
                 self._running.add(index)
                 self._start_load(load, partial(self._end_load, index))
-        if fetched.is_urgent or (fetched.size and fetched.has_fresh_records):
+        is_hurried = fetched.is_urgent or (fetched.size and fetched.has_fresh_records)
+        if is_hurried and not fetched.is_single_look:
             return False
         return self._waited < (WAIT_WITH_RECORDS if fetched.size else WAIT_WITHOUT_RECORDS)
 

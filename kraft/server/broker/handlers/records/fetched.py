@@ -46,7 +46,6 @@ class FetchResults:
 
     __slots__ = (
         "_found",
-        "_is_single_look",
         "_loaded",
         "_max_bytes",
         "_min_bytes",
@@ -56,6 +55,7 @@ class FetchResults:
         "_total_found",
         "awaited",
         "awaited_remote",
+        "is_single_look",
         "is_urgent",
         "on_idle",
         "results",
@@ -77,7 +77,7 @@ class FetchResults:
         self._read_committed = fetch.isolation_level == READ_COMMITTED
         self._max_bytes = min(fetch.max_bytes, max_bytes)
         self._min_bytes = min(fetch.min_bytes, self._max_bytes)
-        self._is_single_look = fetch.min_bytes <= 0 and fetch.max_wait_ms <= 0
+        self.is_single_look = fetch.min_bytes <= 0 and fetch.max_wait_ms <= 0
         """Whether the client waits for nothing, and so may not ask again."""
         self.results: list[FetchResult] = []
         self.on_idle: Callable[[FetchPartition, FetchResult], None] | None = None
@@ -120,7 +120,7 @@ class FetchResults:
     @property
     def may_wait_for_bucket(self) -> bool:
         """Whether no records would be delayed. Only in a single look do remote records wait for others."""
-        if not self.size or not self._is_single_look:
+        if not self.size or not self.is_single_look:
             return not self.size
         return all(isinstance(each.file, VirtualFile) for each in map(_records, self.results))
 
