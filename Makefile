@@ -32,11 +32,23 @@ SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 # The processes of a target share the modules that one of them has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
+.PHONY: help generate tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
 	test-alone test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
 	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests
+
+help:
+	@echo 'make test           lint, types and the quick tests; .ci/run runs all that CI runs'
+	@echo 'make lint           ruff, mypy and the import contracts'
+	@echo 'make generate       renews the generated pages and files'
+	@echo 'make tools          installs the libraries of all tests, for .venv/bin/pytest FOLDER'
+	@echo 'make demo           kills nodes of a cluster, and compares every record'
+	@echo 'make search         simulates clusters with new seeds; ARGS="--for 5m"'
+	@echo 'make interop        runs other Kafka clients against this broker'
+	@echo 'make bench          runs the benchmarks'
+	@echo 'make docs           builds the manual as a site, in build/docs/site'
+	@echo 'make release-check  runs all that CI leaves out, for hours'
 
 $(RUNTIME): pyproject.toml kraft/version.py $(LOCK)
 	$(PYTHON) -m venv $(if $(UV),--without-pip) $(VENV)
@@ -283,6 +295,19 @@ $(VENV)/testcontainers: $(RUNTIME)
 
 test-containers: $(WITH)test $(VENV)/testcontainers
 	PYTHONPATH=$(abspath $(VENV))/testcontainers $(PYTEST) --target=test-containers -o faulthandler_timeout=3000 $(ARGS)
+
+# Every generated file that needs no measurement. A generator that fails leaves its page as it was.
+write = $(BIN)/python -m $(1) > $(VENV)/generated.md && cp $(VENV)/generated.md $(2)
+
+generate: tools
+	$(call write,metadata.configs.docs,docs/configuration.md)
+	$(call write,kafkawire.apis_page,docs/protocol.md)
+	$(call write,tests.sdk.api.reference_page,docs/sdk/reference.md)
+	$(call write,tests.docs.command_reference,docs/admin/reference.md)
+	$(call write,kraft.server.metrics.reference_page,docs/metrics.md)
+	$(BIN)/python -m tests.docs.lists
+	$(BIN)/python -m benchmarks.pages
+	$(MAKE) manifest
 
 # deploy/kubernetes.yaml, from the chart. Takes helm from the PATH, or installs it with micromamba.
 manifest: $(RUNTIME)

@@ -194,5 +194,4 @@ def test_each_help_explains_every_flag_and_has_an_example() -> None:
 
 def test_the_readme_has_lines_and_the_reference_is_current() -> None:
     assert RUNNABLE["README.md"]
-    renewal = f"python -m {command_reference.__name__} > {REFERENCE.relative_to(ROOT)}"
-    assert REFERENCE.read_text(encoding="utf-8") == command_reference.page(), renewal
+    assert REFERENCE.read_text(encoding="utf-8") == command_reference.page(), "run make generate"

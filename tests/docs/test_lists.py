@@ -12,7 +12,7 @@ from tests.docs.lists.pages import PAGES
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_the_page_is_current(page: Path) -> None:
-    assert page.read_text(encoding="utf-8") == PAGES[page](), "run python -m tests.docs.lists"
+    assert page.read_text(encoding="utf-8") == PAGES[page](), "run make generate"
 
 
 def test_a_finding_that_only_the_code_or_only_the_table_has_is_named(

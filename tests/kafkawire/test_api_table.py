@@ -18,7 +18,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"
 
 
 def test_page_is_what_the_table_says() -> None:
-    assert PAGE.read_text() == render(APIS.values()), "run python -m kafkawire.apis_page > docs/protocol.md"
+    assert PAGE.read_text() == render(APIS.values()), "run make generate"
 
 
 def test_table_has_every_key_once() -> None:

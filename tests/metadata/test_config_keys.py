@@ -327,9 +327,7 @@ def test_a_controller_reads_its_settings_by_kafkas_keys():
 
 def test_the_page_is_the_table():
     page = Path(__file__).parents[2] / "docs" / "configuration.md"
-    assert page.read_text(encoding="utf-8") == render(), (
-        "python -m metadata.configs.docs > docs/configuration.md"
-    )
+    assert page.read_text(encoding="utf-8") == render(), "make generate"
 
 
 def test_a_long_number_is_refused_without_backtracking():

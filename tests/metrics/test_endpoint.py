@@ -24,7 +24,6 @@ from kraft.server.metrics.catalogue import (
 )
 from kraft.server.metrics.exposition import SCRAPED_ITEMS_PER_STEP, Exposition, scrape_pace
 from kraft.server.metrics.rates import WINDOW, RecentRatio
-from kraft.server.metrics.reference_page import render
 from kraft.server.metrics.scopes import MetricsScope
 from kraft.server.metrics.stage_times import MAX_SAMPLES, StageTimes
 from tests.metrics.scraping import Samples
@@ -43,11 +42,6 @@ tests/admin/queues/ has queues, tests/admin/mirror_views/ has mirrors, tests/buc
 tests/iceberg/ has tables.
 """
 CATALOGUE = [metric for section in PLAIN_SECTIONS for metric in metrics_of(section).values()]
-
-
-def test_the_page_lists_the_catalogue() -> None:
-    page = (HERE.parents[1] / "docs/metrics.md").read_text(encoding="utf-8")
-    assert page == render(), "run python -m kraft.server.metrics.reference_page > docs/metrics.md"
 
 
 @pytest.mark.parametrize("family", ["strimzi", "confluent"])

@@ -1,4 +1,4 @@
-"""The modules of the compiled build avoid code that mypyc runs differently. CONTRIBUTING.md has the rules."""
+"""The modules of the compiled build avoid code that mypyc runs differently. See docs/development.md."""
 
 from __future__ import annotations
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.repository.ci_scripts import names_of
+from tests.selection.kept import ALWAYS_KEPT
 from tests.targets import ALL_TARGETS, DEFERRED, TESTS
 
 ROOT = TESTS.parent
@@ -59,6 +60,18 @@ def test_no_module_hides_its_tests_from_the_collection():
 def test_each_stage_is_a_target_of_the_makefile():
     assert STAGES.keys() <= set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
     assert RELEASE_CHECK["IGNORED"].keys() <= STAGES.keys()
+
+
+def test_no_comparison_is_deferred():
+    assert [name for name in ALWAYS_KEPT if not (ROOT / name).exists()] == []
+    kept = tuple(f"{ROOT}/{name}" for name in ALWAYS_KEPT)
+    assert [module for module in DEFERRED if module.startswith(kept)] == []
+
+
+def test_make_alone_lists_targets_that_exist():
+    listed = re.findall(r"^\t@echo ['\"]make ([a-z-]+)", MAKEFILE, re.MULTILINE)
+    assert len(listed) == 10
+    assert {*listed} <= set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
 
 
 def test_each_deferred_module_exists():

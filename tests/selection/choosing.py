@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from types import CodeType
 
+from tests.selection.kept import ALWAYS_KEPT
 from tests.selection.measuring import COLLECTION, MEASUREMENTS, PACKAGES, ROOT
 from tests.targets import DEFERRED_LIST
 
@@ -18,15 +19,6 @@ MAX_LOSS = 0.029
 """The share of the product's lines that only the deferred modules may cover."""
 IMPORT_SECONDS = 0.1
 """What the collection of a module costs in all workers together, roughly."""
-ALWAYS_KEPT = (
-    # The measurement does not see the work of their child processes.
-    "tests/chaos/test_random_histories.py",
-    "tests/cluster/",
-    "tests/node/protocol/requests/",
-    # They check the repository's files, and execute little of the product.
-    "tests/docs/test_pages.py",
-    "tests/repository/",
-)
 HEADER = (
     "# These modules run in `make test-rest`, and not in `make test`. `make select-tests` writes this list."
 )

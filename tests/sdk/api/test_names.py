@@ -65,4 +65,4 @@ def test_twins_have_the_same_names_and_signatures(name: str) -> None:
 def test_the_reference_is_up_to_date() -> None:
     written = (Path(__file__).parents[3] / "docs/sdk/reference.md").read_text(encoding="utf-8")
     is_current = written == page() + "\n"
-    assert is_current, "run: python -m tests.sdk.api.reference_page > docs/sdk/reference.md"
+    assert is_current, "run: make generate"
