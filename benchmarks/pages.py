@@ -24,7 +24,7 @@ def rendered(stored: Mapping[str, Result]) -> dict[Path, str]:
         figures = [figure for name in of_machine for figure in stored[name].figures]
         full_tables.append(tables.markdown_tables(figures, of_machine, machine))
     written = {
-        FRONT_PAGE: summary.headline(stored["beside_kafka"]),
+        FRONT_PAGE: f"{summary.headline(stored['beside_kafka'])}\n\n{summary.comparison(stored)}",
         USERS_PAGE: summary.markdown(stored),
         RESULTS_PAGE: "\n\n".join(full_tables),
     }

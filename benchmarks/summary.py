@@ -104,10 +104,25 @@ def headline(result: Result) -> str:
     return _joined(lines)
 
 
+def comparison(results: Mapping[str, Result]) -> str:
+    """The README's sentence on the loads. It names each load for which Kafka needs less CPU."""
+    loads = {title: row["CPU"] for title, (_, row) in _compared_loads(results).items()}
+    cheaper = [title for title, cpu in loads.items() if _is_better(cpu.beside[0], cpu)]
+    count = f"{len(cheaper)} of [{len(loads)} loads](docs/benchmarks.md)"
+    names = f": {'; '.join(cheaper)}" if cheaper else ""
+    others = "That page marks each figure in which Kafka is better."
+    return _filled(f"On two cores, Kafka needed less CPU for {count}{names}. {others}")
+
+
+def _compared_loads(results: Mapping[str, Result]) -> dict[str, tuple[Result, dict[str, Figure]]]:
+    compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]
+    return {title: (result, row) for result in compared for title, row in _loads_of(result).items()}
+
+
 def markdown(results: Mapping[str, Result]) -> str:
     """The comparison with Kafka, a section for each table that has figures, and the machines of those."""
     compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]
-    loads = {title: (result, row) for result in compared for title, row in _loads_of(result).items()}
+    loads = _compared_loads(results)
     parts = ["## Loads beside Apache Kafka", *_table_of_loads(loads)] if loads else []
     parts += _where_else_kafka_is_better(
         results, [each for _, row in loads.values() for each in row.values()]

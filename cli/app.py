@@ -22,7 +22,7 @@ from kraft.version import __version__
 app = typer.Typer(
     name="kraft-node",
     cls=RootGroup,
-    epilog="kraft topics list\nkraft topics create --help",
+    epilog="kraft-node dev --brokers 3\nkraft topics list\nkraft topics create --help",
     context_settings={"help_option_names": ["--help", "-h"]},
     pretty_exceptions_enable=False,
 )

@@ -17,6 +17,7 @@ from cli.frame.help import HelpedCommand, HelpedGroup, HelpSections, summary_of
 from cli.frame.stray_secrets import SPACING_ADVICE, note_suspects
 from cli.frame.typer_context import AnyContext
 
+_FIRST_COMMANDS: Final = ("dev", "run")
 _LEADING_FLAGS: Final = frozenset(
     {"-b", "--bootstrap-server", "--context", "--command-config", "-X", "--timeout"}
 )
@@ -78,15 +79,14 @@ class RootGroup(HelpedGroup):
             ctx.fail(f"The word after -X KEY=VALUE is not a command. {SPACING_ADVICE}")
 
     def verb_sections(self) -> HelpSections:
-        """The nouns by subject, without importing any noun."""
+        """The commands for nodes, then the nouns by subject, without importing any noun."""
         nouns = {
             title: {name: entry.summary for name, entry in section.items()}
             for title, section in SECTIONS.items()
             if section
         }
-        return nouns | {
-            "Nodes": {name: summary_of(self.commands[name]) for name in self.commands if name not in NOUNS}
-        }
+        own = dict.fromkeys([*_FIRST_COMMANDS, *(name for name in self.commands if name not in NOUNS)])
+        return {"Nodes": {name: summary_of(self.commands[name]) for name in own}} | nouns
 
     def shell_complete(self, ctx: AnyContext, incomplete: str) -> list[Any]:
         """Called by Typer."""
