@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from kafkawire.access.acls import AclOperation as AclOperation  # noqa: PLC0414 - a released name
+from kafkawire.access.acls import AclOperation
 
 NOT_REQUESTED: Final = -(2**31)
 """The bit field of a response whose request did not ask for authorized operations."""

@@ -43,7 +43,7 @@ from kafkawire.batches.header import (
     stamp_log_append_time,
     stamp_max_timestamp,
 )
-from kafkawire.batches.reader import DecodedRecord, Record, records, records_section
+from kafkawire.batches.reader import DecodedRecord, records, records_section
 from kafkawire.batches.rewriter import (
     RawRecord,
     empty_batch,
@@ -69,7 +69,6 @@ __all__ = [
     "Headers",
     "NewRecord",
     "RawRecord",
-    "Record",
     "build_batch",
     "build_control_batch",
     "check_crc",

@@ -3,8 +3,6 @@
 Each name loads its module on first use, so neither the client nor a node pays for the other.
 """
 
-import sys
-
 TYPE_CHECKING = False
 
 _EXPORTS = {
@@ -62,41 +60,6 @@ _EXPORTS = {
 """The module of each public name, in the order of the reference page."""
 
 _PACKAGES = ("sync", "testing")
-
-_MOVED = {
-    f"{old}.{name}": f"{new}.{name}"
-    for old, new, names in (
-        ("kraft", "kraft.server", "broker config controller discovery metrics node quorum status transport"),
-        ("kraft", "kraft.admin", "console operations"),
-        ("kraft", "kraft.process", "clock complaints events readiness usage"),
-        ("kraft", "kraft.launch", "local_cluster"),
-        ("kraft.process", "kraft.system", "child_exit huge_pages parent_exit signals"),
-        ("kraft.sdk.schemas", "kraft.schemas", "prefix"),
-        ("kraft.sdk.schemas", "kraft.schemas.protobuf", "proto_text"),
-        ("kraft.process", "kraft.server.system", "long_lived loop_watch open_files sending"),
-        ("kraft.broker.disks", "kraft.server.stepping", "disk_threads"),
-        ("kraft.broker.network", "kraft.server.stepping", "turns"),
-        ("kraft.launch.secure", "kraft.credentials", "certificate_folder client_forms"),
-        ("kraft.console", "kraft.server", "gateway"),
-        ("kraft.admin.operations.doctor", "kraft.admin.operations.iceberg", "connector_settings"),
-        ("kraft.console.gateway", "kraft.admin.console", "handover"),
-        ("kraft.client", "kraft.client.producing", "batches lanes outbox partitioning transaction_requests"),
-        ("kraft.client", "kraft.client.consuming", "assignor decoding fetcher membership offset_lookup"),
-        ("kraft.client.producing", "kraft.client", "producer transactions"),
-        ("kraft.client.consuming", "kraft.client", "consumer group_consumer"),
-    )
-    for name in names.split()
-} | {
-    "kraft.broker.disks.spread_steps": "kraft.server.stepping.spread",
-    "kraft.broker.handlers.records.read_turns": "kraft.server.stepping.scheduler",
-    "kraft.controller.step_queue": "kraft.server.stepping.scheduler",
-    "kraft.formatting": "kraft.server.data_directories",
-    "kraft.launch.secure.files": "kraft.credentials.private_files",
-    "kraft.listening": "kraft.server.ports",
-    "kraft.processes": "kraft.launch.children",
-    "kraft.sync.workers": "kraft.sdk.workers",
-}
-"""The new path of each module or package that has moved, by its released path."""
 
 if TYPE_CHECKING:
     from kafkawire.errors import ErrorCode as ErrorCode
@@ -171,20 +134,3 @@ else:
 
     def __dir__() -> list[str]:
         return [*_EXPORTS, *_PACKAGES]
-
-    class _MovedModules:
-        """Resolves released import paths, also those of the modules in a moved package."""
-
-        @staticmethod
-        def find_spec(name: str, *_: object) -> object:
-            old = name if name.startswith("kraft.") else ""
-            while old and old not in _MOVED:
-                old = old.rpartition(".")[0]
-            if not old:
-                return None
-            from kafkawire.moved_modules import redirection
-
-            return redirection(name, _MOVED[old] + name.removeprefix(old))
-
-    # First, or Python would find the modules of a moved package itself, and load each a second time.
-    sys.meta_path.insert(0, _MovedModules)

@@ -16,7 +16,6 @@ from kafkawire.batches.header import (
     NO_SEQUENCE,
     TRANSACTIONAL,
 )
-from kafkawire.codec.varints import zigzag as zigzag  # noqa: PLC0414 - a released name of this module
 from kafkawire.compression import Compression, compress
 from kafkawire.kernels.encoding import encode_records
 

@@ -14,7 +14,7 @@ from kafkawire.batches.header import (
     BatchHeader,
     read_header,
 )
-from kafkawire.codec.varints import read_varint, read_varlong  # noqa: F401 - a released name
+from kafkawire.codec.varints import read_varint
 from kafkawire.compression import DEFAULT_LIMIT, decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.decoding import decode_columns, record_starts
@@ -105,21 +105,3 @@ def _read_bytes(payload: bytes, position: int, end: int) -> tuple[bytes | None, 
     if stop > end:
         raise invalid(f"a field of {length} bytes")
     return payload[position:stop], stop
-
-
-# deprecated
-def read_headers(payload: bytes, position: int, end: int, into: list[tuple[str, bytes | None]]) -> int:
-    """Append the headers of the record that ends at `end`, and return the position after the headers."""
-    count, position = read_varint(payload, position)
-    if not 0 <= count * 2 <= end - position:
-        raise invalid(f"{count} record headers")
-    for _ in range(count):
-        name, position = _read_bytes(payload, position, end)
-        if name is None:
-            raise invalid("a record header without a name")
-        value, position = _read_bytes(payload, position, end)
-        into.append((name.decode("utf-8", "replace"), value))
-    return position
-
-
-Record = DecodedRecord  # deprecated

@@ -2,6 +2,4 @@
 
 from kafkawire.kernels.fields import FieldReader
 
-__all__ = ["FieldReader", "Reader"]
-
-Reader = FieldReader  # deprecated
+__all__ = ["FieldReader"]

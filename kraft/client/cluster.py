@@ -590,7 +590,3 @@ def _newer(known: CachedTopic | None, described: CachedTopic) -> CachedTopic:
         for partition in described.partitions
     )
     return CachedTopic(described.name, described.internal, partitions, described.topic_id)
-
-
-Cluster = ClusterClient  # deprecated
-Topic = CachedTopic  # deprecated

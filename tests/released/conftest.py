@@ -1,4 +1,4 @@
-"""One node for the programs of this folder. The programs keep the names and import paths of 20c9c22."""
+"""One node for the programs of this folder."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from tests.released.running_node import PATIENCE, RunningNode
 
 
@@ -24,7 +24,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
 
 
 @pytest.fixture
-async def cluster(node: RunningNode) -> AsyncIterator[Cluster]:
+async def cluster(node: RunningNode) -> AsyncIterator[ClusterClient]:
     options = ClusterOptions(
         client_id="released",
         connect_timeout=PATIENCE,
@@ -32,12 +32,12 @@ async def cluster(node: RunningNode) -> AsyncIterator[Cluster]:
         request_timeout=PATIENCE,
         stall_check=5.0,
     )
-    async with Cluster(node.bootstrap, options) as cluster:
+    async with ClusterClient(node.bootstrap, options) as cluster:
         yield cluster
 
 
 @pytest.fixture
-async def topic(cluster: Cluster) -> str:
+async def topic(cluster: ClusterClient) -> str:
     """A new topic with two partitions. Tests also use its name for groups and transactional ids."""
     name = uuid.uuid4().hex
     await Admin(cluster, PATIENCE).create_topic(name, partitions=2, replication_factor=1)

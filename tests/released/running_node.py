@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from kraft.local_cluster import HOST, plan_cluster
+from kraft.launch.local_cluster import HOST, plan_cluster
 
 OFFERED = Path(__file__).with_name("offered")
 NODE_ID = 7

@@ -17,7 +17,7 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.app import app
-from kraft.client.cluster import Broker, Cluster, ClusterOptions
+from kraft.client.cluster import Broker, ClusterClient, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from tests.cli.dev_process import bootstrap_in, dev_cluster
 from tests.released.running_node import OFFERED, PATIENCE, RunningNode
@@ -52,7 +52,7 @@ def in_bash(line: str, home: Path, status: int = 0) -> str:
 
 def test_topics_and_the_cluster(node: RunningNode, monkeypatch: pytest.MonkeyPatch) -> None:
     async def create_an_internal_topic() -> None:
-        async with Cluster(address) as cluster:
+        async with ClusterClient(address) as cluster:
             await Coordinator(cluster, CoordinatorType.GROUP, "billing").connection()
 
     address = node.bootstrap
@@ -93,7 +93,7 @@ async def test_a_node_from_flags(tmp_path: Path) -> None:
         f"--node-listener {node.listener} --controller-quorum-voters 3@{node.listener} "
         f"--set cluster.secret={'0' * 32} --set broker.session.timeout.ms=60000"
     ):
-        async with Cluster(node.bootstrap, ClusterOptions("released", PATIENCE, PATIENCE)) as cluster:
+        async with ClusterClient(node.bootstrap, ClusterOptions("released", PATIENCE, PATIENCE)) as cluster:
             await cluster.refresh()
             assert cluster.brokers == {3: Broker(3, "localhost", node.port)}
     assert "node.id=3" in (tmp_path / "data" / "meta.properties").read_text()

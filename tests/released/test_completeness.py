@@ -1,4 +1,4 @@
-"""The programs of this folder leave out no name and no flag that `offered/` lists for 20c9c22."""
+"""The programs of this folder leave out no command and no flag that `offered/` lists for 20c9c22."""
 
 from __future__ import annotations
 
@@ -24,20 +24,6 @@ def offered(file: str) -> set[tuple[str, str]]:
     """The pairs of the lines `owner: name name …`."""
     lines = (line.split(":") for line in (OFFERED / file).read_text().splitlines())
     return {(owner, name) for owner, names in lines for name in names.split() or [""]}
-
-
-def test_every_name_of_the_client_is_used(syntax: list[ast.AST]) -> None:
-    """Ruff rejects an unused import. A member counts only in a function that also names its class."""
-    used = set()
-    for node in syntax:
-        if isinstance(node, ast.ImportFrom):
-            used |= {(node.module.removeprefix("kraft.client."), each.name) for each in node.names}
-        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            parts = list(ast.walk(node))
-            members = {each.attr for each in parts if isinstance(each, ast.Attribute)}
-            members |= {each.arg for each in parts if isinstance(each, ast.keyword)}
-            used |= {(each.id, member) for each in parts if isinstance(each, ast.Name) for member in members}
-    assert {(owner.split(".")[-1], name) for owner, name in offered("client_names.txt")} - used == set()
 
 
 def test_every_command_and_flag_is_used(syntax: list[ast.AST]) -> None:

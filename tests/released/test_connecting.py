@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from kafkawire.group_traffic import HeartbeatRequest
-from kafkawire.metadata_client import MetadataRequest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.group_traffic import HeartbeatRequest
+from kafkawire.frequent.metadata_client import MetadataRequest
 from kraft.client.admin import ANSWER_GRACE, METADATA_TOPIC, Admin, ClusterState, Quorum, Voter
 from kraft.client.bell import Bell
 from kraft.client.cluster import (
@@ -17,10 +17,10 @@ from kraft.client.cluster import (
     LAST_BACKOFF,
     Backoff,
     Broker,
-    Cluster,
+    CachedTopic,
+    ClusterClient,
     Leader,
     Partition,
-    Topic,
     describe_topics,
     parse_bootstrap,
 )
@@ -37,13 +37,13 @@ from kraft.client.connections import (
     watched,
 )
 from kraft.client.coordinators import MOVED, Check, Coordinator, CoordinatorType, top_error
-from kraft.local_cluster import HOST
+from kraft.launch.local_cluster import HOST
 from tests.released.running_node import NODE_ID, PATIENCE, RunningNode
 
 pytestmark = pytest.mark.cluster
 
 
-async def test_metadata(node: RunningNode, cluster: Cluster, topic: str) -> None:
+async def test_metadata(node: RunningNode, cluster: ClusterClient, topic: str) -> None:
     before = cluster.refreshed_at
     await cluster.refresh([topic])
     assert cluster.refreshed_at >= before
@@ -59,11 +59,11 @@ async def test_metadata(node: RunningNode, cluster: Cluster, topic: str) -> None
         Partition(index=index, leader=NODE_ID, leader_epoch=leader.epoch, replicas=own, isr=own, offline=())
         for index in (0, 1)
     )
-    expected = Topic(name=topic, internal=False, partitions=partitions, topic_id=described.topic_id)
+    expected = CachedTopic(name=topic, internal=False, partitions=partitions, topic_id=described.topic_id)
     assert cluster.topics[topic] == described == expected
 
 
-async def test_calls_and_connections_by_purpose(cluster: Cluster, topic: str) -> None:
+async def test_calls_and_connections_by_purpose(cluster: ClusterClient, topic: str) -> None:
     request = MetadataRequest((topic,))
     response = await cluster.call(NODE_ID, ApiKey.METADATA, request, cluster.options.request_timeout)
     assert response.topics == (await cluster.call_any(ApiKey.METADATA, request)).topics
@@ -76,7 +76,7 @@ async def test_calls_and_connections_by_purpose(cluster: Cluster, topic: str) ->
     assert not shared.is_open
 
 
-async def test_administration(cluster: Cluster, topic: str) -> None:
+async def test_administration(cluster: ClusterClient, topic: str) -> None:
     admin = Admin(cluster=cluster, timeout=PATIENCE)
     name = f"{topic}-own"
     await admin.create_topic(name, partitions=1, replication_factor=1, configs={"retention.ms": "1000"})
@@ -137,7 +137,7 @@ async def test_a_connection_over_the_programs_own_stream(node: RunningNode) -> N
     await writer.wait_closed()
 
 
-async def test_a_coordinator(cluster: Cluster, topic: str) -> None:
+async def test_a_coordinator(cluster: ClusterClient, topic: str) -> None:
     coordinator = Coordinator(cluster, CoordinatorType.GROUP, topic)
     request = HeartbeatRequest(topic, 1, "stranger", None)
     check: Check = top_error

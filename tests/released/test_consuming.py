@@ -5,12 +5,19 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from kraft.client.assignor import PROTOCOL, Assignment, Subscriber, assign_ranges
+
+from kafkawire.apis import ApiKey
+from kafkawire.consumer_protocol import Subscription, read_assignment, write_subscription
+from kafkawire.errors import ErrorCode
+from kafkawire.messages import response_class
+from kafkawire.records import build_batch, records, stamp
+from kraft.client.bell import Bell
+from kraft.client.cluster import ClusterClient
 from kraft.client.consumer import Consumer, ConsumerOptions
-from kraft.client.decoding import Decoded, decode
-from kraft.client.fetcher import MAX_CHUNKS, Fetched, Fetcher, FetchOptions
-from kraft.client.group_consumer import GroupConsumer, Listener, Partitions, Positions
-from kraft.client.membership import (
+from kraft.client.consuming.assignor import PROTOCOL, Assignment, Subscriber, assign_ranges
+from kraft.client.consuming.decoding import Decoded, decode
+from kraft.client.consuming.fetcher import MAX_CHUNKS, Fetched, Fetcher, FetchOptions
+from kraft.client.consuming.membership import (
     NO_GENERATION,
     Fenced,
     GroupMetadata,
@@ -23,7 +30,7 @@ from kraft.client.membership import (
     Summoned,
     assign,
 )
-from kraft.client.offset_lookup import (
+from kraft.client.consuming.offset_lookup import (
     CONSUMER,
     EARLIEST,
     LATEST,
@@ -32,23 +39,16 @@ from kraft.client.offset_lookup import (
     OffsetLookup,
     TopicPartition,
 )
-from kraft.client.producer import IdempotentProducer
-
-from kafkawire.apis import ApiKey
-from kafkawire.consumer_protocol import Subscription, read_assignment, write_subscription
-from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
-from kafkawire.records import build_batch, records, stamp
-from kraft.client.bell import Bell
-from kraft.client.cluster import Cluster
 from kraft.client.errors import TruncatedError
+from kraft.client.group_consumer import GroupConsumer, Listener, Partitions, Positions
+from kraft.client.producer import IdempotentProducer
 from tests.released.running_node import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
 
 @pytest.fixture
-async def partition(cluster: Cluster, topic: str) -> TopicPartition:
+async def partition(cluster: ClusterClient, topic: str) -> TopicPartition:
     """A partition with the values a, b and c, whose timestamps are 1, 2 and 3."""
     async with IdempotentProducer(cluster) as producer:
         for timestamp, value in enumerate((b"a", b"b", b"c"), 1):
@@ -56,7 +56,7 @@ async def partition(cluster: Cluster, topic: str) -> TopicPartition:
     return TopicPartition(topic=topic, partition=0)
 
 
-async def test_a_consumer(cluster: Cluster, partition: TopicPartition) -> None:
+async def test_a_consumer(cluster: ClusterClient, partition: TopicPartition) -> None:
     """`kraft.client.consumer` also exports these four names of other modules."""
     from kraft.client.consumer import EARLIEST, LATEST, Fetched, TopicPartition
 
@@ -73,7 +73,7 @@ async def test_a_consumer(cluster: Cluster, partition: TopicPartition) -> None:
         assert consumer.positions == await consumer.offsets([partition], LATEST)
 
 
-async def test_a_fetcher(cluster: Cluster, partition: TopicPartition) -> None:
+async def test_a_fetcher(cluster: ClusterClient, partition: TopicPartition) -> None:
     options = FetchOptions(
         max_bytes=1024 * MAX_CHUNKS,
         partition_max_bytes=1024,
@@ -96,7 +96,7 @@ async def test_a_fetcher(cluster: Cluster, partition: TopicPartition) -> None:
     await fetcher.close()
 
 
-async def test_offsets_by_time_and_epoch(cluster: Cluster, partition: TopicPartition) -> None:
+async def test_offsets_by_time_and_epoch(cluster: ClusterClient, partition: TopicPartition) -> None:
     lookup = OffsetLookup(cluster, PATIENCE, committed_only=True)
     found = [(await lookup.by_time([partition], time))[partition] for time in (EARLIEST, 2, LATEST)]
     assert [each.offset for each in found] == [0, 1, 3]
@@ -117,7 +117,7 @@ def test_a_truncation_is_an_offset_out_of_range() -> None:
     assert (error.code, error.diverging_offset) == (ErrorCode.OFFSET_OUT_OF_RANGE, 5)
 
 
-async def test_a_group_consumer(cluster: Cluster, topic: str, partition: TopicPartition) -> None:
+async def test_a_group_consumer(cluster: ClusterClient, topic: str, partition: TopicPartition) -> None:
     options = GroupOptions(
         group_id=topic,
         instance_id="worker",
@@ -145,7 +145,7 @@ async def test_a_group_consumer(cluster: Cluster, topic: str, partition: TopicPa
     assert notified == [both, both]
 
 
-async def test_the_standings_of_a_member(cluster: Cluster, topic: str) -> None:
+async def test_the_standings_of_a_member(cluster: ClusterClient, topic: str) -> None:
     membership = Membership(cluster, GroupOptions(topic), [topic], Bell())
     assert isinstance(membership.standing, Standing)
     assert membership.standing == Outside(member_id="")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import aiohttp
 import pytest
 
-from kraft.local_cluster import HOST
+from kraft.launch.local_cluster import HOST
 from tests.released.running_node import NODE_ID, RunningNode
 
 pytestmark = pytest.mark.cluster

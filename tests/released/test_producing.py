@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 
 import pytest
-from kraft.client.batches import (
+
+from kafkawire.apis import ApiKey
+from kafkawire.compression import Compression
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import records
+from kraft.client.cluster import ClusterClient
+from kraft.client.consuming.membership import GroupMetadata, GroupOptions
+from kraft.client.consuming.offset_lookup import Found, TopicPartition
+from kraft.client.coordinators import Coordinator, CoordinatorType, top_error
+from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
+from kraft.client.group_consumer import GroupConsumer
+from kraft.client.producer import IdempotentProducer
+from kraft.client.producing.batches import (
     BATCH_OVERHEAD,
     MAX_RECORDS,
     MAX_SEQUENCE,
@@ -16,14 +27,17 @@ from kraft.client.batches import (
     Producer,
     record_size,
 )
-from kraft.client.group_consumer import GroupConsumer
-from kraft.client.lanes import MAX_IN_FLIGHT, Acknowledged, Lane, LaneContext, ProducerOptions, closed
-from kraft.client.membership import GroupMetadata, GroupOptions
-from kraft.client.offset_lookup import Found, TopicPartition
-from kraft.client.outbox import ClockMs, Headers, Outbox, ignore, wall_clock_ms
-from kraft.client.partitioning import murmur2, partition_for_key
-from kraft.client.producer import IdempotentProducer
-from kraft.client.transaction_requests import (
+from kraft.client.producing.lanes import (
+    MAX_IN_FLIGHT,
+    Acknowledged,
+    Lane,
+    LaneContext,
+    ProducerOptions,
+    closed,
+)
+from kraft.client.producing.outbox import ClockMs, HeaderList, Outbox, ignore, wall_clock_ms
+from kraft.client.producing.partitioning import murmur2, partition_for_key
+from kraft.client.producing.transaction_requests import (
     NOBODY,
     add_offsets_request,
     add_partition_error,
@@ -43,14 +57,6 @@ from kraft.client.transactions import (
     TransactionOptions,
     Uninitialized,
 )
-
-from kafkawire.apis import ApiKey
-from kafkawire.compression import Compression
-from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import records
-from kraft.client.cluster import Cluster
-from kraft.client.coordinators import Coordinator, CoordinatorType, top_error
-from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from tests.released.running_node import PATIENCE
 
 pytestmark = pytest.mark.cluster
@@ -59,7 +65,7 @@ RECORD = (1000, b"key", b"value")
 SIZE = record_size(b"key", b"value")
 
 
-async def test_an_idempotent_producer(cluster: Cluster, topic: str) -> None:
+async def test_an_idempotent_producer(cluster: ClusterClient, topic: str) -> None:
     options = ProducerOptions(
         batch_size=1024,
         linger=0.0,
@@ -70,7 +76,7 @@ async def test_an_idempotent_producer(cluster: Cluster, topic: str) -> None:
     )
     stored = []
     clock: ClockMs = wall_clock_ms
-    trace: Headers = [("trace", b"1")]
+    trace: HeaderList = [("trace", b"1")]
     async with IdempotentProducer(
         cluster, options, on_acknowledged=stored.append, clock_ms=clock
     ) as producer:
@@ -100,7 +106,7 @@ async def test_a_batch() -> None:
         await deliveries[2]
 
 
-async def test_a_lane(cluster: Cluster, topic: str) -> None:
+async def test_a_lane(cluster: ClusterClient, topic: str) -> None:
     stored, released, failures = [], [], []
     async with IdempotentProducer(cluster) as producer:
         context = LaneContext(
@@ -123,12 +129,11 @@ async def test_a_lane(cluster: Cluster, topic: str) -> None:
         assert (len(released), failures) == (MAX_IN_FLIGHT, [])
         late = lane.add(RECORD, SIZE)
         await lane.abandon(closed(), 0.0)
-        await asyncio.wait([lane.task])
     with pytest.raises(KafkaError, match="closed"):
         await late
 
 
-async def test_a_transaction_from_single_requests(cluster: Cluster, topic: str) -> None:
+async def test_a_transaction_from_single_requests(cluster: ClusterClient, topic: str) -> None:
     async def identity() -> Producer:
         return producer
 
@@ -158,7 +163,7 @@ async def test_a_transaction_from_single_requests(cluster: Cluster, topic: str) 
         assert await consumer.committed([partition]) == {partition: Found(1)}
 
 
-async def test_the_states_of_a_transactional_producer(cluster: Cluster, topic: str) -> None:
+async def test_the_states_of_a_transactional_producer(cluster: ClusterClient, topic: str) -> None:
     options = TransactionOptions(timeout=600.0, step_timeout=PATIENCE, version=2)
     offsets = {TopicPartition(topic, 0): 1}
     async with TransactionalProducer(cluster, topic, ProducerOptions(), options) as producer:

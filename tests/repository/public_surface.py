@@ -22,14 +22,12 @@ import msgspec
 import typer.main
 
 import kraft.admin.sql
-import kraft.client
+import kraft.django.testing
 import kraft.sync
 import kraft.testing
 from chaos.__main__ import app as chaos_app
 from cli.app import app
 from cli.dev.environment import cluster_variables
-from kafkawire.apis import APIS
-from kafkawire.messages import request_class, response_class
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import SECTIONS, metrics_of
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
@@ -42,14 +40,27 @@ from tests.sdk.api.reference_page import CONSTRUCTED
 RELEASED = Path(__file__).with_name("public_surface.json")
 """The list of the last release. Its entry `commit` names the commit on which it was renewed."""
 
-EXPORTS = {each.__name__: each.__all__ for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql)}
+EXPORTS = {
+    each.__name__: each.__all__
+    for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql, kraft.django.testing)
+}
 """A package offers the names in its `__all__`, and nothing else."""
+
+LOW_LEVEL_CLIENT = (
+    "kraft.client.cluster.ClusterClient",
+    "kraft.client.producer.IdempotentProducer",
+    "kraft.client.transactions.TransactionalProducer",
+    "kraft.client.consumer.Consumer",
+    "kraft.client.group_consumer.GroupConsumer",
+    "kraft.client.admin.Admin",
+)
+"""The classes that docs/clients.md shows."""
 
 
 def surface() -> dict[str, Any]:
     """Python names, commands with their output, routes, metrics, keys, log events, and stored fields."""
     return {
-        "python": dict(_released_outside_exports()) | dict(_exported()),
+        "python": dict(_low_level_client()) | dict(_exported()),
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))
         | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
         "outputs": command_fields(),
@@ -57,12 +68,6 @@ def surface() -> dict[str, Any]:
         "broker routes": broker_routes(),
         "metrics": dict(_metrics()),
         "events": _events(),
-        "messages": dict(
-            each
-            for key in APIS
-            for side in (request_class, response_class)
-            for each in _message_fields(side(key))
-        ),
         "stored": {f"record {number}": list(_stored(record)) for number, record in RECORD_TYPES.items()},
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
         "names": _other_names(),
@@ -98,12 +103,10 @@ def _stored(declared: Any, path: str = "") -> Iterator[str]:
         yield f"{path}({', '.join(declared._fields)})"
 
 
-def _released_outside_exports() -> Iterator[tuple[str, Any]]:
-    """The names that release 0.1.0 offered in modules without `__all__`. No name joins them."""
-    for name, released in json.loads(RELEASED.read_text())["python"].items():
+def _low_level_client() -> Iterator[tuple[str, Any]]:
+    for name in LOW_LEVEL_CLIENT:
         module, _, attribute = name.rpartition(".")
-        if module not in EXPORTS and hasattr(home := importlib.import_module(module), attribute):
-            yield name, None if released is None else _describe(getattr(home, attribute))
+        yield name, _describe(getattr(importlib.import_module(module), attribute))
 
 
 def _exported() -> Iterator[tuple[str, Any]]:
@@ -138,13 +141,6 @@ def _instance_attributes(owner: type) -> list[str]:
         return []
     stored = (each.argval for each in dis.get_instructions(constructor) if each.opname == "STORE_ATTR")
     return [name for name in stored if not name.startswith("_")]
-
-
-def _message_fields(message: Any) -> Iterator[tuple[str, list[str]]]:
-    """The attributes of a message class and of its nested classes."""
-    yield message.__qualname__, list(message.__struct_fields__)
-    for nested in filter(inspect.isclass, vars(message).values()):
-        yield from _message_fields(nested)
 
 
 def _events() -> dict[str, list[str]]:
@@ -227,7 +223,6 @@ def _renew() -> None:
     released, today = json.loads(RELEASED.read_text()), surface()
     if missing := list(taken_away(released, today)):
         raise SystemExit("released, and missing:\n" + "\n".join(missing))
-    today["python"] = released["python"] | dict(_exported())
     describe = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
     sections = [f'"commit": "{subprocess.check_output(describe, cwd=ROOT, text=True).strip()}"']
     for kind, entries in sorted(today.items()):

@@ -7,8 +7,7 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
-from kafkawire.access.acls import CLUSTER_NAME
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import CLUSTER_NAME, AclOperation
 
 GuardedResource = Literal["CLUSTER", "TOPIC", "GROUP", "TRANSACTIONAL_ID"]
 

@@ -20,13 +20,13 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.fetch import FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.records import DecodedRecord
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, ClusterClient, Leader
-from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
-from kraft.client.consuming.decoding import Decoded, Packed, decode, split_batches
+from kraft.client.connections import CONNECTION_FAILURES, StallTimer
+from kraft.client.consuming.decoding import Decoded, Packed, decode
 from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, mark_failed, send_fetch
 from kraft.client.consuming.leader_check import LeaderCheck
 from kraft.client.consuming.offset_lookup import (
@@ -43,8 +43,6 @@ from kraft.client.events import listed
 from kraft.client.retries import Patience, may_read_again
 
 __all__ = ["MAX_CHUNKS", "NO_EPOCH", "Decoded", "FetchOptions", "Fetched", "Fetcher", "decode"]
-__all__ += ["ApiKey", "Connection", "FetchPartition", "FetchRequest"]  # released names of this module
-__all__ += ["split_batches"]
 
 _log = logging.getLogger(__name__)
 

@@ -19,10 +19,8 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.consumer_protocol import (
-    MalformedProtocolError,  # noqa: F401 - a released name of this module
     Subscription,
     read_assignment,
-    read_subscription,  # noqa: F401 - a released name of this module
     write_assignment,
     write_subscription,
 )
@@ -34,7 +32,6 @@ from kraft.client.cluster import Backoff, CachedTopic, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.assignor import (
     PROTOCOL,
-    Subscriber,  # noqa: F401 - a released name of this module
     assign_ranges,
 )
 from kraft.client.consuming.groups.heartbeat_thread import HeartbeatThread

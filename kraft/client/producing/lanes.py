@@ -21,23 +21,18 @@ from contextlib import suppress
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError, error_name
-from kafkawire.frequent.produce_client import ProduceResponse
-from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
+from kafkawire.produce import ProduceResult
 from kafkawire.records import NewRecord
-from kraft.client.cluster import Backoff, ClusterClient, Leader
-from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
+from kraft.client.cluster import Backoff, Leader
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
-from kraft.client.errors import OutcomeUnknownError, closed, replaced
+from kraft.client.errors import closed, replaced
 from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
 from kraft.client.producing.context import Acknowledged, LaneContext, ProducerOptions, ignore
-from kraft.client.producing.dispatcher import Cause, Dispatcher, Wait, refresh_if_possible
+from kraft.client.producing.dispatcher import Cause, Dispatcher, Wait
 from kraft.client.retries import FIRST_BACKOFF
 
 __all__ = ["MAX_IN_FLIGHT", "Acknowledged", "Lane", "LaneContext", "ProducerOptions", "closed", "ignore"]
-# Released names of this module:
-__all__ += ["CONNECTION_FAILURES", "Connection", "OutcomeUnknownError", "refresh_if_possible", "watched"]
-__all__ += ["ClusterClient", "ProducePartition", "ProduceRequest", "ProduceResponse"]
 
 MAX_IN_FLIGHT = 5
 _MAX_EPOCH = 0x7FFF
@@ -97,15 +92,6 @@ class Lane:
         self._has_ended = False
         self._last_progress = 0.0
         self._waiters: list[asyncio.Future[None]] = []
-
-    @property
-    def task(self) -> asyncio.Future[None]:  # deprecated
-        """The task that holds the lane, or else a future that is done."""
-        if isinstance(self.holder, asyncio.Task):
-            return self.holder
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        done.set_result(None)
-        return done
 
     # -- for the producer -------------------------------------------------------------------------
 

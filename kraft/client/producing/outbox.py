@@ -26,14 +26,13 @@ from kraft.client.producing.batches import (
     headers_size,
     record_size,
 )
-from kraft.client.producing.dispatcher import Dispatcher
+from kraft.client.producing.dispatcher import Dispatcher, refresh_if_possible
 from kraft.client.producing.lanes import (
     Acknowledged,
     Lane,
     LaneContext,
     ProducerOptions,
     closed,
-    refresh_if_possible,
 )
 from kraft.client.producing.lanes import ignore as ignore  # noqa: PLC0414
 from kraft.client.producing.partitioning import partition_for_key
@@ -340,6 +339,3 @@ class Outbox:
             return
         if lost := len(batch.records) - sum(map(len, batch.awaited)):
             self._on_lost(batch.error, lost, topic)
-
-
-Headers = HeaderList  # deprecated

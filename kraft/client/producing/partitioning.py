@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from kafkawire.kernels import murmur
 
 
@@ -15,8 +13,3 @@ def murmur2(data: bytes) -> int:
 def partition_for_key(key: bytes, partitions: int) -> int:
     """The partition, 0 to `partitions` - 1, of all records with this key."""
     return murmur.partition_for_key(key, partitions)
-
-
-def partitions_for_keys(keys: Iterable[bytes], partitions: int) -> dict[bytes, int]:
-    """`partition_for_key` of each key."""
-    return {key: murmur.partition_for_key(key, partitions) for key in keys}

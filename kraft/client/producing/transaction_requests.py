@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from itertools import groupby
 
-from kafkawire.apis import ApiKey  # noqa: F401 - a released name of this module
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.transaction_client import (
     EndTxnRequest,

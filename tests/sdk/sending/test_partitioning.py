@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kafkawire.kernels import murmur
-from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
+from kraft.client.producing.partitioning import partition_for_key
 from tests.kernel_builds import uncompiled
 
 UNCOMPILED = uncompiled("kafkawire.kernels.murmur")
@@ -16,7 +16,6 @@ def test_keys_are_hashed_as_by_aiokafka(keys: list[bytes], count: int) -> None:
     keys += [b"\xff" * len(key) for key in keys]
     expected = {key: (murmur2(key) & 0x7FFFFFFF) % count for key in keys}
     assert {key: partition_for_key(key, count) for key in keys} == expected
-    assert partitions_for_keys(keys, count) == expected
     records = [(0, key) for key in (*keys, None)]
     for kernel in (murmur, UNCOMPILED):
         shares = kernel.divide_by_key(records, [*range(len(records))], count, 0)

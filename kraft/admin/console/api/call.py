@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.guard import ApiError
 from kraft.admin.console.login.sessions import SessionStore
 from kraft.admin.console.permissions import EVERY, ConsoleUser, GuardedResource, ResourceAction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kafkawire.authorized_operations import AclOperation as Acl
+from kafkawire.access.acls import AclOperation as Acl
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.openapi import describe_routes
 from kraft.admin.console.api.route import ApiRoute, Audience

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import asdict, replace
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.advice import without_flags
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import ResourceName, RouteArguments

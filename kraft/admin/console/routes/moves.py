@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ResourceName, RouteArguments
 from kraft.admin.console.permissions import ResourceAction

@@ -8,7 +8,7 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import replace
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ClientName, ResourceName, RouteArguments, ShortText
 from kraft.admin.console.permissions import ResourceAction

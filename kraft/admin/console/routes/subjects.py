@@ -13,7 +13,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ClientName, ResourceName, RouteArguments
 from kraft.admin.console.guard import ApiError

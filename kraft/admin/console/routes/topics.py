@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import Index, ResourceName, RouteArguments, ShortText
 from kraft.admin.console.permissions import ResourceAction

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from kafkawire.authorized_operations import AclOperation
+from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ClientName, Index, RouteArguments
 from kraft.admin.console.routes.sampled import visible_gaps

@@ -26,7 +26,6 @@ from kraft.client.consuming.membership import (
     GroupOptions,
     Joining,
     Member,
-    Membership,  # noqa: F401 - a released name of this module
     Summoned,
 )
 from kraft.client.consuming.offset_lookup import TopicPartition
