@@ -14,10 +14,10 @@ import atheris
 
 with atheris.instrument_imports(include=["kraft.client.security", "kraft.sdk.settings", "kraft.server"]):
     from kraft.client.errors import SettingsError
+    from kraft.client.security.jaas import parse_modules, parse_sections
     from kraft.client.security.jks import parse_jks
     from kraft.client.security.stores import key_store_as_pem, pem_blocks, trust_store_as_pem
     from kraft.sdk.settings.jaas import parse_jaas
-    from kraft.server.config.jaas import parse_modules, parse_sections
     from kraft.server.security.kerberos.local_names import LocalNames
     from kraft.server.security.sasl.oauthbearer import OAuthBearer
     from kraft.server.security.sasl.plain import Plain

@@ -15,10 +15,10 @@ from cli.dev.compose.listeners import HostPorts, Listener
 from cli.dev.compose.node_settings import HANDLER, config_of
 from cli.dev.compose.nodes import ServiceNode
 from cli.dev.planning import CONTAINER_PORT_DISTANCE
+from kraft.client.security.jaas import format_sections, parse_sections
 from kraft.launch import CONTAINER_LISTENER
 from kraft.server.config import Address
 from kraft.server.config.files import read_text
-from kraft.server.config.jaas import format_sections, parse_sections
 from metadata.configs.foreign_keys import listener_key_name
 from metadata.configs.sasl_keys import JAAS_FILE
 

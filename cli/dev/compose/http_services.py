@@ -11,7 +11,7 @@ from cli.dev.compose.images import major_version
 from cli.dev.compose.kinds import Kind, KnownService
 from cli.dev.compose.registry_logins import registry_users
 from cli.dev.compose.unread import unread_commands
-from kraft.server.config.jaas import parse_modules
+from kraft.client.security.jaas import parse_modules
 
 _PREFIXES: Final = {Kind.REGISTRY: "SCHEMA_REGISTRY_", Kind.PROXY: "KAFKA_REST_"}
 _DEFAULT_PORTS: Final = {Kind.REGISTRY: 8081, Kind.PROXY: 8082}

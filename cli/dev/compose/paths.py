@@ -16,15 +16,15 @@ from urllib.parse import unquote, urlsplit
 from msgspec.structs import replace
 
 from cli.dev.compose.file.container_files import ContainerFiles
-from kraft.server.config import ConfigError, Setting
-from kraft.server.config.files import read_text
-from kraft.server.config.jaas import (
+from kraft.client.security.jaas import (
     LoginModule,
     format_modules,
     format_sections,
     parse_modules,
     parse_sections,
 )
+from kraft.server.config import ConfigError, Setting
+from kraft.server.config.files import read_text
 from kraft.server.config.providers import resolve_references
 from kraft.server.config.reader import SettingsReader
 from metadata.configs.bucket_keys import STORE_URL

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from cli.dev.compose.file.container_files import absence, content_of
 from cli.dev.compose.file.service import Service
 from kafkawire.codec.properties import decode_text
+from kraft.client.security.jaas import LoginModule, format_modules, parse_sections
 from kraft.server.config.files import parse_properties
-from kraft.server.config.jaas import LoginModule, format_modules, parse_sections
 from kraft.server.config.values import parse_items
 
 

@@ -137,7 +137,7 @@ def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None
 
 def _login_of_java(environment: Mapping[str, str]) -> dict[str, str]:
     """The user in the section `KafkaClient` of the JAAS file that KAFKA_OPTS names. Raises OperationError."""
-    from kraft.server.config.jaas import parse_sections
+    from kraft.client.security.jaas import parse_sections
     from metadata.configs.sasl_keys import JAAS_FILE
 
     file = _files_of_java(environment).get(JAAS_FILE)

@@ -20,9 +20,9 @@ from msgspec.structs import replace
 
 from kafkawire.access.acls import ANONYMOUS
 from kafkawire.access.authorizer import parse_super_users
+from kraft.client.security.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.cluster import NodeRoles, is_of_image
 from kraft.server.config.files import read_text
-from kraft.server.config.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.model import FileProofs, LinkProof, NetworkConfig
 from kraft.server.config.network import NODE

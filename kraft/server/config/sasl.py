@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final, TypeAlias
 from urllib.parse import urlsplit
 
+from kraft.client.security.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.files import read_text
-from kraft.server.config.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.sasl_model import (

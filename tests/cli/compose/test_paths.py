@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from kraft.client.security.jaas import parse_modules, parse_sections
 from kraft.server.config import ConfigError
-from kraft.server.config.jaas import parse_modules, parse_sections
 from tests.cli.compose.files import PLAIN_ENTRY, file_of, kafka, planned, settings_of, write
 
 PROVIDERS = {

@@ -181,6 +181,8 @@ def test_credentials_imply_tls_unless_the_protocol_is_given(given, encrypted, me
         ("password = 'a\"b' ;", 'a"b'),
         (r'password="a\"\\\t\101";', 'a"\\\tA'),
         ("/* old */ password=bare // comment\n;", "bare"),
+        ("password=a://b==", "a://b=="),
+        ('\\ password="folded";', "folded"),
     ],
 )
 def test_a_jaas_line_has_the_quoting_of_java(options: str, password: str) -> None:

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kraft.client.security.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config import ConfigError, Secret
-from kraft.server.config.jaas import LoginModule, parse_modules, parse_sections
 from kraft.server.config.sources import from_environment
 from metadata.configs.sasl_keys import JAAS_FILE
 from tests.example_counts import scaled

@@ -20,6 +20,7 @@ _TOKEN: Final = re.compile(
     |(?P<word>(?>[^\x00-\x20={};"'/\\]|/(?![/*])|\\(?![ \t]))++)""",
     re.DOTALL | re.VERBOSE,
 )
+_BARE_VALUE: Final = re.compile(r"""(?!/\*)(?P<word>[^\x00-\x20;"']++)""")
 _ESCAPES: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 
 
@@ -45,18 +46,20 @@ class _Token(NamedTuple):
     position: int
 
 
-def parse_modules(text: str) -> list[LoginModule]:
+def parse_modules(text: str, *, lenient: bool = False) -> list[LoginModule]:
     """The entries of a `sasl.jaas.config`. Raises ValueError.
 
     A backslash continues a line, because Kafka's images write a variable into a properties file. YAML may
     fold such lines into one, and a properties file reads the backslash and the blank after it as a blank.
+
+    A `lenient` text may lack its last semicolon, and a value without quotes may contain `=` and `//`.
     """
-    return _Parser(re.sub(r"\\\r?\n[ \t]*", "", text)).modules(until="end")
+    return _Parser(re.sub(r"\\\r?\n[ \t]*", "", text), lenient).modules(until="end")
 
 
 def parse_sections(text: str) -> dict[str, list[LoginModule]]:
     """The entries of a JAAS file, by section. Raises ValueError."""
-    return _Parser(text).sections()
+    return _Parser(text, lenient=False).sections()
 
 
 def format_modules(modules: Iterable[LoginModule]) -> str:
@@ -78,8 +81,9 @@ def _quoted(text: str) -> str:
 
 
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, lenient: bool) -> None:
         self._text = text
+        self._is_lenient = lenient
         self._tokens = self._scan()
         self._next = next(self._tokens)
 
@@ -109,7 +113,8 @@ class _Parser:
                 self._take("= after the name of an option", "=")
                 options[key] = self._take("a value in quotes", "word", "quoted")
             # As in Java, the semicolon is required: its absence shows a line that has lost its end.
-            self._take("; after the last option", ";")
+            if not (self._is_lenient and self._next.kind == "end"):
+                self._take("; after the last option", ";")
             modules.append(LoginModule(class_name, options))
         return modules
 
@@ -121,9 +126,10 @@ class _Parser:
         return token.text
 
     def _scan(self) -> Iterator[_Token]:
-        position = 0
+        position, may_be_bare = 0, False
         while position < len(self._text):
-            found = _TOKEN.match(self._text, position)
+            bare = _BARE_VALUE.match(self._text, position) if may_be_bare else None
+            found = bare or _TOKEN.match(self._text, position)
             if found is None:
                 raise self._mistake("a quote or a comment is not closed", position)
             match found.lastgroup:
@@ -133,6 +139,8 @@ class _Parser:
                     yield _Token(found[0], "", position)
                 case "word":
                     yield _Token("word", found[0], position)
+            if found.lastgroup != "blank":
+                may_be_bare = self._is_lenient and found.lastgroup == "mark" and found[0] == "="
             position = found.end()
         yield _Token("end", "", len(self._text.rstrip()))
 
