@@ -82,12 +82,13 @@ class Run:
         )
 
     def _lower_priority(self, brokers: Collection[int]) -> None:
-        for each in brokers if self._niceness else ():
-            pid = self._cluster.processes[each].pid
-            os.setpriority(os.PRIO_PROCESS, pid, self._niceness)
-            # Each node leads a session, and Linux may share the cores out among the sessions first.
-            with contextlib.suppress(FileNotFoundError):
-                Path(f"/proc/{pid}/autogroup").write_text(str(self._niceness))
+        if self._niceness:
+            for each in brokers:
+                pid = self._cluster.processes[each].pid
+                os.setpriority(os.PRIO_PROCESS, pid, self._niceness)
+                # Each node leads a session, and Linux may share the cores out among the sessions first.
+                with contextlib.suppress(FileNotFoundError):
+                    Path(f"/proc/{pid}/autogroup").write_text(str(self._niceness))
 
     async def idle(self) -> Idle:
         """Measure for one period of the resting fetches."""

@@ -81,8 +81,9 @@ class LiveRecords:
         for key in keys:
             forget(key, None)
         self._latest.update(zip(keys, count(first_offset)))
-        for key in keys if self._markers else ():
-            self._markers.pop(key, None)
+        if self._markers:
+            for key in keys:
+                self._markers.pop(key, None)
 
     def add_marker(self, marker: TransactionMarker, marker_offset: int) -> None:
         """Follow the end of a transaction. As in compaction, the value with the higher offset wins."""

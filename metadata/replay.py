@@ -482,8 +482,9 @@ class _Draft:
 
     def _remove_topic(self, record: RemoveTopicRecord) -> None:
         partitions, topic = self._topics.partitions(record.topic_id), self._topics.remove(record.topic_id)
-        for index in range(len(partitions)) if self._last_cleanings.result else ():
-            self._last_cleanings.remove((topic.topic_id.bytes, index))
+        if self._last_cleanings.result:
+            for index in range(len(partitions)):
+                self._last_cleanings.remove((topic.topic_id.bytes, index))
         if (self._features.get(CLUSTER_VERSION) or 0) >= Level.RESTORABLE_TABLES:
             self._deleted_topics = (*self._deleted_topics, topic.topic_id)[-REMEMBERED_DELETIONS:]
         self._configs[ConfigResource(ConfigResourceType.TOPIC, topic.name)] = {}

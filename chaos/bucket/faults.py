@@ -61,8 +61,9 @@ class BucketFaults(FullDisks):
     def crowd(self, rng: random.Random) -> None:
         """Add faults within the next moments, since a restore is too short to meet many by chance."""
         kinds = [kind for kind in self._rates.every if kind in self._actions]
-        for kind in rng.choices(kinds, k=3) if kinds else ():
-            self._after(rng.expovariate(3.0), self.happen_now, kind)
+        if kinds:
+            for kind in rng.choices(kinds, k=3):
+                self._after(rng.expovariate(3.0), self.happen_now, kind)
 
     def restart(self, broker_id: int, stopped: Callable[[], object]) -> None:
         """Restart a broker with SIGTERM."""

@@ -142,8 +142,9 @@ class JudgedCluster(BucketCluster):
 
     def check_disks(self) -> None:
         """Check that each running replica has deleted only what it may. Raises ViolationError."""
-        for ledger in self.ledgers.values() if self._unaware else ():
-            ledger.released = max(ledger.released, ledger.last.end)
+        if self._unaware:
+            for ledger in self.ledgers.values():
+                ledger.released = max(ledger.released, ledger.last.end)
         for broker_id in self.brokers:
             if (broker := self.broker(broker_id)) is not None:
                 if broker.metadata.image.bucket.url:

@@ -69,10 +69,11 @@ class ChangingVoters:
 
     def _bootstrap(self) -> None:
         committed = self.context.invariants.voters.committed
-        for node, driver in self._running() if committed is not None else ():
-            if driver.status().leader_id is None and committed is not None:
-                addresses = {each: self.context.address_of(each) for each in committed.ids}
-                node.do(partial(driver.suggest, addresses))
+        if committed is not None:
+            for node, driver in self._running():
+                if driver.status().leader_id is None and committed is not None:
+                    addresses = {each: self.context.address_of(each) for each in committed.ids}
+                    node.do(partial(driver.suggest, addresses))
         self._later(_RETRY if committed is None else _BOOTSTRAP, self._bootstrap)
 
     def _count(self, error: KafkaError | None) -> None:

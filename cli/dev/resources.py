@@ -68,10 +68,11 @@ def misfits(wanted: Inventory, options: DevOptions) -> Iterator[OperationError]:
     if not options.secure and not any("authorizer.class.name" in each for each in options.assignments):
         for acl in wanted.of_kind(Kind.ACL):
             yield acl.place.mistake("this cluster would not enforce ACLs", "Add --secure.")
-    for user in wanted.of_kind(Kind.USER) if options.secure else ():
-        if user.name in USERS and user.password is not None:
-            reason = f"--secure creates {user.label} with a password of its own"
-            yield user.place.mistake(reason, "Rename the user, or remove its password from the file.")
+    if options.secure:
+        for user in wanted.of_kind(Kind.USER):
+            if user.name in USERS and user.password is not None:
+                reason = f"--secure creates {user.label} with a password of its own"
+                yield user.place.mistake(reason, "Rename the user, or remove its password from the file.")
 
 
 def _refused_loss(loss: str) -> OperationError:

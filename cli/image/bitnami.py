@@ -106,8 +106,9 @@ def sasl_defaults(given: Settings, users: Mapping[str, str], files: Mapping[str,
         )
     options = " ".join(f"{_quoted(f'user_{name}')}={_quoted(password)}" for name, password in users.items())
     entry = default(f"org.apache.kafka.common.security.plain.PlainLoginModule required {options};", USERS)
-    for listener in listeners if users else ():
-        defaults[listener_key_name(listener, "plain.sasl.jaas.config")] = entry
+    if users:
+        for listener in listeners:
+            defaults[listener_key_name(listener, "plain.sasl.jaas.config")] = entry
     return defaults
 
 

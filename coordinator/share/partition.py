@@ -349,9 +349,10 @@ class SharePartition:
                 locked = (run for run in self._runs.overlapping(first, end) if run.phase not in _UNLOCKED)
                 left += [(max(first, run.first), min(end, run.end), kind) for run in locked]
                 continue
-            for run in list(self._runs.overlapping(first, end)) if first in claims else ():
-                if run.count + 1 == claims[first] and run.phase in _UNLOCKED:
-                    self._lock(self._cut_out(run, first, end), member, deadline)
+            if first in claims:
+                for run in list(self._runs.overlapping(first, end)):
+                    if run.count + 1 == claims[first] and run.phase in _UNLOCKED:
+                        self._lock(self._cut_out(run, first, end), member, deadline)
             if first in claims and kind in (ACCEPT, REJECT) and end <= self.end:
                 left += [
                     (max(first, run.first), min(end, run.end), kind)

@@ -178,10 +178,11 @@ class ShareStateShard:
 
     def _open_offset(self, name: bytes, share: _Share) -> int:
         offset = share.start_offset
-        for first, last, state, _ in unpack(share.batches(offset)) if name in self._archiving else ():
-            if first != offset or state == AVAILABLE:
-                break
-            offset = last + 1
+        if name in self._archiving:
+            for first, last, state, _ in unpack(share.batches(offset)):
+                if first != offset or state == AVAILABLE:
+                    break
+                offset = last + 1
         return offset
 
     def initialize(

@@ -207,12 +207,13 @@ def _tls_settings(use_ssl: object) -> dict[str, object]:
     if isinstance(use_ssl, ssl.SSLContext):
         return {"ssl_context": use_ssl}
     settings = {}
-    for key, value in use_ssl.items() if isinstance(use_ssl, Mapping) else ():
-        if (name := key.removeprefix("ssl_")) in _TLS_FILES:
-            settings[_TLS_FILES[name]] = value
-        elif (name, value) != ("cert_reqs", ssl.CERT_REQUIRED):
-            raise SettingsError(
-                f"broker_use_ssl cannot have {key}={value!r}. Pass ca_certs, certfile and keyfile there, "
-                "and other TLS settings in broker_transport_options."
-            )
+    if isinstance(use_ssl, Mapping):
+        for key, value in use_ssl.items():
+            if (name := key.removeprefix("ssl_")) in _TLS_FILES:
+                settings[_TLS_FILES[name]] = value
+            elif (name, value) != ("cert_reqs", ssl.CERT_REQUIRED):
+                raise SettingsError(
+                    f"broker_use_ssl cannot have {key}={value!r}. Pass ca_certs, certfile and keyfile there, "
+                    "and other TLS settings in broker_transport_options."
+                )
     return settings

@@ -223,9 +223,10 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
         if locks.release(connection, session.locks[each]):  # the driver may have reconnected
             each.marked.discard(session)
         del session.locks[each]
-    for each in attempts - session.locks.keys() if session.is_markable else ():
-        each.marked.add(session)
-        session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection))
+    if session.is_markable:
+        for each in attempts - session.locks.keys():
+            each.marked.add(session)
+            session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection))
 
 
 @cache  # once for each database

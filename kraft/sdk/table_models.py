@@ -24,23 +24,27 @@ class TableModels:
 
     def validated(self, value: T) -> T:
         """Give the rows in a decoded value their declared types; raises pydantic's ValidationError."""
-        for row in self._rows(value) if self._models else ():
-            model, fields = type(row), vars(row)
-            given = {
-                stored_name(model, name, name): fields[name] for name in model.model_fields if name in fields
-            }
-            checked = vars(model.model_validate(given, strict=False))
-            fields.update({name: checked[name] for name in model.model_fields})
+        if self._models:
+            for row in self._rows(value):
+                model, fields = type(row), vars(row)
+                given = {
+                    stored_name(model, name, name): fields[name]
+                    for name in model.model_fields
+                    if name in fields
+                }
+                checked = vars(model.model_validate(given, strict=False))
+                fields.update({name: checked[name] for name in model.model_fields})
         return value
 
     def check_loaded(self, value: object) -> None:
         """Raise ValueError for a row with an expired field, which pydantic would leave out."""
-        for row in self._rows(value) if self._models else ():
-            if missing := [name for name in type(row).model_fields if name not in vars(row)]:
-                raise ValueError(
-                    f"`{type(row).__name__}.{missing[0]}` is not loaded or not set. "
-                    "After a commit, call session.refresh() before you send the row"
-                )
+        if self._models:
+            for row in self._rows(value):
+                if missing := [name for name in type(row).model_fields if name not in vars(row)]:
+                    raise ValueError(
+                        f"`{type(row).__name__}.{missing[0]}` is not loaded or not set. "
+                        "After a commit, call session.refresh() before you send the row"
+                    )
 
     def _rows(self, value: object) -> Iterator[Any]:
         if isinstance(value, self._models):

@@ -115,10 +115,11 @@ def claim_directories(
     cluster_id = _cluster_id(config, found)
     may_go_offline = any(meta and meta.level >= Level.SELF_MANAGEMENT for meta in found.values())
     ids = {directory: meta.directory_id for directory, meta in found.items() if meta is not None}
-    for directory in found if may_go_offline or not failures else ():
-        if directory not in ids:
-            with _unless_spare(directory, spare if may_go_offline else (), failures):
-                ids[directory] = _format(storage, directory, cluster_id, config.node_id)
+    if may_go_offline or not failures:
+        for directory in found:
+            if directory not in ids:
+                with _unless_spare(directory, spare if may_go_offline else (), failures):
+                    ids[directory] = _format(storage, directory, cluster_id, config.node_id)
     if failures and not (may_go_offline and any(each in ids for each in config.log_dirs)):
         raise next(iter(failures.values()))
     unusable = {directory: str(error) for directory, error in failures.items()}

@@ -278,8 +278,9 @@ class BalancePlanner:
             held = yield from self._survey.held_by(source.broker_id)
             for entries in in_steps(held):
                 for entry in entries:
-                    for follower in entry.replicas[1:] if _leads(entry, source) else ():
-                        led[follower].append(entry)
+                    if _leads(entry, source):
+                        for follower in entry.replicas[1:]:
+                            led[follower].append(entry)
                 yield
         return self._led[source.broker_id].get(target.broker_id, ())
 

@@ -169,16 +169,18 @@ class AutopilotMemory:
     def note_begun(self, moves: Iterable[Move], now: float) -> None:
         """Note the moves that the controller has accepted."""
         for move in moves:
-            for broker_id in set(move.before).difference(move.target) if move.reason in _FOR_BALANCE else ():
-                self.departures[move.topic_id, move.partition, broker_id] = now
+            if move.reason in _FOR_BALANCE:
+                for broker_id in set(move.before).difference(move.target):
+                    self.departures[move.topic_id, move.partition, broker_id] = now
         while len(self.departures) > MAX_DEPARTURES:
             del self.departures[next(iter(self.departures))]
 
     def note_ended(self, move: Move, now: float) -> None:
         """Note a move that has reached its target."""
-        for broker_id in set(move.before).difference(move.target) if move.size else ():
-            self._left.append((now, broker_id, move.size))
-            self._freeing[broker_id] += move.size
+        if move.size:
+            for broker_id in set(move.before).difference(move.target):
+                self._left.append((now, broker_id, move.size))
+                self._freeing[broker_id] += move.size
 
     def _note_progress(self, survey: ReplicaCounts, now: float) -> None:
         missing = {

@@ -40,13 +40,14 @@ def withdrawals(survey: ReplicaCounts) -> Iterator[Withdrawal]:
         is_undone = survey.own_moves[key] is MoveReason.DRAIN and not any(
             map(image.autopilot.drain_of, partition.removing)
         )
-        for broker_id in partition.adding if partition.has_leader else ():
-            if broker_id in partition.isr or broker_id in partition.elr:
-                continue
-            if is_undone or _is_hopeless(survey, entry, broker_id):
-                entry.is_planned = True
-                yield Withdrawal(entry.topic.name, *key, partition.partition_epoch, broker_id)
-                break
+        if partition.has_leader:
+            for broker_id in partition.adding:
+                if broker_id in partition.isr or broker_id in partition.elr:
+                    continue
+                if is_undone or _is_hopeless(survey, entry, broker_id):
+                    entry.is_planned = True
+                    yield Withdrawal(entry.topic.name, *key, partition.partition_epoch, broker_id)
+                    break
 
 
 def _is_hopeless(survey: ReplicaCounts, entry: Entry, broker_id: int) -> bool:

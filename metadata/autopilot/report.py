@@ -170,10 +170,11 @@ def _waits(
                 f"Broker {broker_id} has a failed log directory. "
                 f"Its replicas there are replaced {_duration(replace_after)} after the failure."
             )
-    for voter in situation.roster.voters if situation.roster else ():
-        if not voter.is_alive and voter.node_id not in standing.lost_controllers:
-            left = _duration(replace_after - silent_for.get(voter.node_id, voter.silent_for))
-            yield f"Controller {voter.node_id} is not responding. It is replaced as a voter in {left}."
+    if situation.roster:
+        for voter in situation.roster.voters:
+            if not voter.is_alive and voter.node_id not in standing.lost_controllers:
+                left = _duration(replace_after - silent_for.get(voter.node_id, voter.silent_for))
+                yield f"Controller {voter.node_id} is not responding. It is replaced as a voter in {left}."
     topics = (survey.image.topics.by_id.get(each.topic_id) for each in survey.image.autopilot.lowered)
     if names := some_of([each.name for each in topics if each is not None]):
         yield f"min.insync.replicas is lowered for {names}, while new replicas catch up."

@@ -31,9 +31,10 @@ class ClientSelectors(msgspec.Struct, frozen=True):
     """A list of `selector=pattern`."""
 
     def problem(self, value: ConfigValue) -> str | None:
-        for item in value if isinstance(value, tuple) else ():
-            if item.count("=") != 1 or item.partition("=")[0].strip() not in _SELECTORS:
-                return f"Each value must be selector=pattern, with one of: {', '.join(_SELECTORS)}"
+        if isinstance(value, tuple):
+            for item in value:
+                if item.count("=") != 1 or item.partition("=")[0].strip() not in _SELECTORS:
+                    return f"Each value must be selector=pattern, with one of: {', '.join(_SELECTORS)}"
         return None
 
     def __str__(self) -> str:

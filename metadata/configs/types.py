@@ -205,8 +205,9 @@ class IpNetworks(msgspec.Struct, frozen=True):
 
     def problem(self, value: ConfigValue) -> str | None:
         try:
-            for item in value if isinstance(value, tuple) else ():
-                ip_network(item)
+            if isinstance(value, tuple):
+                for item in value:
+                    ip_network(item)
         except ValueError:
             return "Each value must be an address like 10.1.2.3, or a network like 10.0.0.0/8"
         return None

@@ -89,10 +89,11 @@ def check_items(command: msgspec.Struct | tuple[object, ...]) -> None:
 def check_nested_items(command: msgspec.Struct) -> Steps[None]:
     """Apply `check_items` to each item of a command, in steps. An item is decided within one step."""
     for value in astuple(command):
-        for item in value if isinstance(value, tuple) else ():
-            if isinstance(item, (tuple, msgspec.Struct)):
-                check_items(item)
-            yield
+        if isinstance(value, tuple):
+            for item in value:
+                if isinstance(item, (tuple, msgspec.Struct)):
+                    check_items(item)
+                yield
 
 
 def shorten_message(error: KafkaError) -> str:

@@ -230,8 +230,9 @@ class _Steering:
     def _restore_min_isr(self) -> None:
         records: list[ConfigRecord] = []
         moving = defaultdict[UUID, list[int]](list)
-        for topic_id, number in self._moves if self._lowered else ():
-            moving[topic_id].append(number)
+        if self._lowered:
+            for topic_id, number in self._moves:
+                moving[topic_id].append(number)
         for lowered in list(self._lowered.values()):
             topic = self._view.image.topics.by_id.get(lowered.topic_id)
             if topic is not None and self._override(topic.name) == str(lowered.value):

@@ -140,8 +140,9 @@ def plan_schedule(
     wanted: dict[str, CatalogName] = {}
     for period, count in counts.items():
         by_period: dict[str, list[CatalogName]] = {}
-        for point in whole_points if count else ():
-            by_period.setdefault(scheduled_name(period, point.time_ms), []).append(point)
+        if count:
+            for point in whole_points:
+                by_period.setdefault(scheduled_name(period, point.time_ms), []).append(point)
         chosen = {
             name: points[-1] if points[0] in damaged else points[0] for name, points in by_period.items()
         }

@@ -310,9 +310,10 @@ class Plant:
         """A consumer reads a partition's first or last record, but the final consumer does not."""
         readers: dict[int, list[str]] = {}
         for event in self.events:
-            for read in event.records if isinstance(event, Polled) else ():
-                if (read.topic, read.partition) == self.partition:
-                    readers.setdefault(read.record, []).append(event.client)
+            if isinstance(event, Polled):
+                for read in event.records:
+                    if (read.topic, read.partition) == self.partition:
+                        readers.setdefault(read.record, []).append(event.client)
         at_last = sorted(record for record, clients in readers.items() if "last committed" in clients)
         record = self.one(at_last[:1] + at_last[-1:])
         assume(self.sent[record].transaction is None)

@@ -487,9 +487,10 @@ def test_a_founder_from_before_the_others_joined_stops(dynamic, own_records, sta
         revert(founder, image)
         run_alone(cluster, founder, *[b"ghost"] * own_records)
         image = founder.storage.contents()
-    for node in cluster.others(founder) if others_restart else ():
-        stop(node)
-        node.start()
+    if others_restart:
+        for node in cluster.others(founder):
+            stop(node)
+            node.start()
     reconnect(cluster, founder)
     with pytest.raises(RevertedError, match="earlier image"):
         cluster.run(3.0)

@@ -148,10 +148,13 @@ def _events() -> dict[str, list[str]]:
     fields: dict[str, set[str]] = {}
     for path in Path(kraft.__file__).parent.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        for node in ast.walk(ast.parse(text)) if re.search(r"\.(info|warning|error)\(", text) else ():
-            match node:
-                case ast.Call(ast.Attribute(attr="info" | "warning" | "error"), [ast.Constant(str(event))]):
-                    fields.setdefault(event, set()).update(each.arg for each in node.keywords if each.arg)
+        if re.search(r"\.(info|warning|error)\(", text):
+            for node in ast.walk(ast.parse(text)):
+                match node:
+                    case ast.Call(
+                        ast.Attribute(attr="info" | "warning" | "error"), [ast.Constant(str(event))]
+                    ):
+                        fields.setdefault(event, set()).update(each.arg for each in node.keywords if each.arg)
     return {event: sorted({"event", *names}) for event, names in fields.items()}
 
 

@@ -135,9 +135,10 @@ def rotten_batches(storage: RottingStorage) -> Iterator[BatchHeader]:
     """The batches that only the page cache has intact."""
     for path in log_files(storage):
         cached, medium = storage.content(path), storage.on_medium(path)
-        for start, header in whole_batches(cached) if path.endswith(LOG) and cached != medium else ():
-            if not medium.startswith(cached[start : start + header.size], start):
-                yield header
+        if path.endswith(LOG) and cached != medium:
+            for start, header in whole_batches(cached):
+                if not medium.startswith(cached[start : start + header.size], start):
+                    yield header
 
 
 def is_set_aside(storage: RottingStorage, batch: bytes) -> bool:

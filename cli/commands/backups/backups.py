@@ -56,8 +56,9 @@ async def status(session: Invocation) -> int:
     """
     found = await checked_status(session.target)
     on_disks, summary = Counter[str](), summary_of(found)
-    for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items() if found.topics else ():
-        on_disks[topic] += sum(sizes.values())
+    if found.topics:
+        for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items():
+            on_disks[topic] += sum(sizes.values())
     kept = None
     if summary:
         with suppress(OperationError, TimeoutError):

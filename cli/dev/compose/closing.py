@@ -43,8 +43,9 @@ def try_cluster(cluster: ServiceCluster, hosts: Collection[str]) -> Verdict:
     """`hosts` has the names of the file's services. Binds no port."""
     trial = _Trial(hosts)
     listeners = {node_id: trial.add_node(node) for node_id, node in cluster.nodes.items()}
-    for problem in cluster.problems if not trial.of_nodes else ():
-        trial.of_nodes[problem] = list(cluster.nodes.values())
+    if not trial.of_nodes:
+        for problem in cluster.problems:
+            trial.of_nodes[problem] = list(cluster.nodes.values())
     lines = [_line("", nodes, _all_ports(nodes), reason) for reason, nodes in trial.of_nodes.items()]
     for (name, reason), nodes in trial.of_listeners.items():
         ports = [it.published for each in listeners.values() for it in each if it.name == name]

@@ -48,9 +48,10 @@ class HostPorts:
 
     def prefer(self, port: int, owner: str, second: int = 0) -> int:
         """Take `port` if it is free, else `second`, and otherwise any free port."""
-        for wanted in (port, second) if port and self._are_fixed else ():
-            with suppress(ConfigError, StartError, OverflowError):
-                return self.claim(wanted, owner)
+        if port and self._are_fixed:
+            for wanted in (port, second):
+                with suppress(ConfigError, StartError, OverflowError):
+                    return self.claim(wanted, owner)
         while (free := reserve_port(HOST)) in self._owners:
             continue
         self._owners[free] = owner

@@ -204,15 +204,16 @@ class ConsumerGroup:
         A new coordinator knows no rights until the subscriber's next heartbeat, and adds no topic meanwhile.
         """
         found = yield from topics.matches(self.stale_regexes(topics.version))
-        for regex, names in found.items() if topics.has_acls else ():
-            known = self.regexes.get(regex)
-            is_visible = self.filters.get(regex) or set(known.topics if known else ()).__contains__
-            visible = []
-            for name in names:
-                yield _DECISION_COST
-                if is_visible(name):
-                    visible.append(name)
-            found[regex] = tuple(visible)
+        if topics.has_acls:
+            for regex, names in found.items():
+                known = self.regexes.get(regex)
+                is_visible = self.filters.get(regex) or set(known.topics if known else ()).__contains__
+                visible = []
+                for name in names:
+                    yield _DECISION_COST
+                    if is_visible(name):
+                        visible.append(name)
+                found[regex] = tuple(visible)
         return found
 
     def assignor(self, default: str) -> str:

@@ -445,11 +445,12 @@ class Fetcher:
         packed = {key: each for key, each in self._tracked.items() if each.packed is not None}
         due = {key for key, each in packed.items() if not (each.inflated or each.asking or key in idle)}
         room = options.buffer_bytes // 3 - sum(each.inflated for each in self._tracked.values()) if due else 0
-        for partition, tracked in self._tracked.items() if room < 0 else ():
-            # A running lookup may return the old `ahead`, which would skip the discarded records.
-            if room < 0 and tracked.inflated and partition in idle and not tracked.asking:
-                room += tracked.inflated
-                tracked.go_to(tracked.position)  # these records are fetched again
+        if room < 0:
+            for partition, tracked in self._tracked.items():
+                # A running lookup may return the old `ahead`, which would skip the discarded records.
+                if room < 0 and tracked.inflated and partition in idle and not tracked.asking:
+                    room += tracked.inflated
+                    tracked.go_to(tracked.position)  # these records are fetched again
         for partition, tracked in packed.items():
             if partition in due and room >= 0:
                 try:

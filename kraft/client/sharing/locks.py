@@ -153,8 +153,9 @@ class Locks:
             each.held_until, each.clock, each.can_claim = held_until, self._clock, can_claim
             each.lock_epoch, each.late_from = epoch, held_until
             known[each.offset], self._renewed_at[each] = each, now
-        for each in acquired.deliveries if held_until < now + 2 * self._interval else ():
-            self._queue_for(each)
+        if held_until < now + 2 * self._interval:
+            for each in acquired.deliveries:
+                self._queue_for(each)
         for ranges, kind in ((acquired.gaps, GAP), (acquired.unreadable, Outcome.RELEASE)):
             for offsets in ranges:
                 self._queue(place, Acknowledgement(offsets[0], offsets[-1], kind))
@@ -234,10 +235,11 @@ class Locks:
 
     def repeat(self, place: PartitionId, listed: list[Acknowledgement]) -> None:
         """Queue acknowledgements again. Newer acknowledgements join them, so that no renewal starves."""
-        for each in listed if place in self._open else ():
-            is_open = each.delivery is None or self._has(each.delivery)
-            if is_open and each.first not in self._fresh.get(place, ()):
-                self._queue(place, each)
+        if place in self._open:
+            for each in listed:
+                is_open = each.delivery is None or self._has(each.delivery)
+                if is_open and each.first not in self._fresh.get(place, ()):
+                    self._queue(place, each)
 
     def refuse(self, place: PartitionId, listed: list[Acknowledgement]) -> list[Delivery]:
         """Record that some of these acknowledgements name no lock. Returns the delivery that is to blame."""

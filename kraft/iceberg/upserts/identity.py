@@ -63,9 +63,10 @@ class KeyDecoder:
         numbers = row_numbers(len(keys))
         for first_byte, decode in (("{", self._from_json), ("\0", self._from_registry)):
             rows = numbers.filter(pc.starts_with(keys, first_byte))
-            for part in decode(keys.take(rows)) if len(rows) else ():
-                if part.error is None:
-                    yield part._replace(rows=rows.take(part.rows))
+            if len(rows):
+                for part in decode(keys.take(rows)):
+                    if part.error is None:
+                        yield part._replace(rows=rows.take(part.rows))
 
     def _from_json(self, keys: pa.Array) -> Iterator[DecodedRows]:
         for payloads in by_schema(keys):

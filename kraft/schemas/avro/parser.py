@@ -65,12 +65,13 @@ class Parser:
         for name in self._used:
             if name not in self.named:
                 raise InvalidSchemaError(f"the type {quoted(name)} is neither defined nor referenced")
-        for record, field in self._with_defaults if checks_defaults or not is_stored else ():
-            if not self._fits(types, field["type"], field["default"], 0):
-                raise InvalidSchemaError(
-                    f"the default {quoted(field['default'])} of {record}.{field['name']} "
-                    f"does not fit the type {quoted(field['type'])}"
-                )
+        if checks_defaults or not is_stored:
+            for record, field in self._with_defaults:
+                if not self._fits(types, field["type"], field["default"], 0):
+                    raise InvalidSchemaError(
+                        f"the default {quoted(field['default'])} of {record}.{field['name']} "
+                        f"does not fit the type {quoted(field['type'])}"
+                    )
         return types
 
     def _type(self, given: object, space: str) -> Any:

@@ -48,19 +48,20 @@ class Translation(Struct, frozen=True):
     def restore_entries(self, file: FileDescriptorProto) -> frozenset[str]:
         """Mark the entries again in the compiled file, and return their qualified names."""
         restored = set()
-        for name, message in messages_of(file).items() if self.entries else ():
-            if tuple(name.removeprefix(f"{scope_of(file)}.").split(".")) not in self.entries:
-                continue
-            if [(field.name, field.number) for field in message.field] != [("key", 1), ("value", 2)]:
-                raise InvalidSchemaError(
-                    f"the map entry {name[1:200]} needs the fields key = 1 and value = 2"
-                )
-            restored.add(name)
-            message.options.map_entry = True
-            message.ClearField("oneof_decl")  # `optional` makes a oneof, which an entry must not have
-            for field in message.field:
-                field.ClearField("oneof_index")
-                field.ClearField("proto3_optional")
+        if self.entries:
+            for name, message in messages_of(file).items():
+                if tuple(name.removeprefix(f"{scope_of(file)}.").split(".")) not in self.entries:
+                    continue
+                if [(field.name, field.number) for field in message.field] != [("key", 1), ("value", 2)]:
+                    raise InvalidSchemaError(
+                        f"the map entry {name[1:200]} needs the fields key = 1 and value = 2"
+                    )
+                restored.add(name)
+                message.options.map_entry = True
+                message.ClearField("oneof_decl")  # `optional` makes a oneof, which an entry must not have
+                for field in message.field:
+                    field.ClearField("oneof_index")
+                    field.ClearField("proto3_optional")
         return frozenset(restored)
 
 

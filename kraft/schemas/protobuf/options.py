@@ -43,11 +43,12 @@ class OptionPrinter:
         self._is_extensible = any(file.name == "google/protobuf/descriptor.proto" for file in compiled.files)
         self._inner_names: set[str] = set()
         """Names that can hide a package of the same name."""
-        for file in compiled.files if self._is_extensible else ():
-            self._inner_names.update(file.package.split(".")[1:])
-            self._inner_names.update(
-                name.rpartition(".")[2] for name in (*messages_of(file), *enums_of(file))
-            )
+        if self._is_extensible:
+            for file in compiled.files:
+                self._inner_names.update(file.package.split(".")[1:])
+                self._inner_names.update(
+                    name.rpartition(".")[2] for name in (*messages_of(file), *enums_of(file))
+                )
 
     def assignments(self, options: Message) -> Iterator[tuple[int, str]]:
         """The field number and the text `name = value` of each option."""

@@ -145,10 +145,11 @@ class SideTopics:
 
     async def fit_all(self, records: Iterable[EncodedRecord]) -> None:
         """Run `fit` for those records that go to a side topic."""
-        for each in records if self._served else ():
-            if each.topic in self._served:
-                served, extra_bytes = self._served[each.topic]
-                await self.fit(each.topic, served, size_of(each), extra_bytes=extra_bytes)
+        if self._served:
+            for each in records:
+                if each.topic in self._served:
+                    served, extra_bytes = self._served[each.topic]
+                    await self.fit(each.topic, served, size_of(each), extra_bytes=extra_bytes)
 
     async def await_fitting(self, name: str) -> None:
         """Wait a short time for the end of the topic's `fit_soon`, if one is under way."""

@@ -209,11 +209,12 @@ class RecordFeed(Generic[K, V]):
             await self._check_partitions(name)
         with explained():
             await self.consumer.topics.refresh()
-            for name in self.topic_names if may_wait and not self._wait_for_topics else ():
-                if name in self._runtime.cluster.topics:
-                    await self._check_partitions(name)
-                else:
-                    _log.warning("topic %s does not exist, so its handler waits for it", name)
+            if may_wait and not self._wait_for_topics:
+                for name in self.topic_names:
+                    if name in self._runtime.cluster.topics:
+                        await self._check_partitions(name)
+                    else:
+                        _log.warning("topic %s does not exist, so its handler waits for it", name)
             if isinstance(self.consumer, TopicConsumer):
                 await self.consumer.start()
         self._runtime.check()
@@ -318,11 +319,12 @@ class RecordFeed(Generic[K, V]):
             self._schema_wait.end()
 
     async def _poll(self, max_wait: float, max_records: int) -> None:
-        for name in self.consumer.topics.missing if self._needs_topics else ():
-            self.consumer.topics.look(asyncio.get_running_loop().time())
-            raise UnknownTopicError(
-                f"Topic {name!r} was deleted. Create the topic, or pass wait_for_topics=True."
-            )
+        if self._needs_topics:
+            for name in self.consumer.topics.missing:
+                self.consumer.topics.look(asyncio.get_running_loop().time())
+                raise UnknownTopicError(
+                    f"Topic {name!r} was deleted. Create the topic, or pass wait_for_topics=True."
+                )
         try:
             fetched = await self.consumer.poll(max_wait, max_records)
         except KafkaError as error:

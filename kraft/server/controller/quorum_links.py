@@ -90,8 +90,9 @@ class TransportLinks:
     def send(self, peer_id: int, message: RaftMessage) -> bool:
         """See `QuorumLinks`."""
         sent = self.notify(peer_id, RAFT, message)
-        for observer in self.observers if sent else ():
-            observer("sent", message)
+        if sent:
+            for observer in self.observers:
+                observer("sent", message)
         return sent
 
     def connected(self) -> set[int]:

@@ -80,8 +80,9 @@ def link_log(log: KafkaLog, topic_id: UUID, folder: Path, *, fills_gaps: bool) -
             _file(folder, segment.base, LOG).touch()
     if last.is_whole or is_torn:
         _file(folder, log.end, LOG).touch()
-    for gap in log.gaps if fills_gaps else ():
-        _fill(log, gap, folder)
+    if fills_gaps:
+        for gap in log.gaps:
+            _fill(log, gap, folder)
     for offset, data in _producer_snapshots(log):
         _file(folder, offset, PRODUCER_SNAPSHOT).write_bytes(data)
     if log.epochs is not None:

@@ -93,8 +93,9 @@ class MetadataReplay:
             raise UnknownRecordError(f"frame version {frame}")
         if kind in (_BEGIN, _END, _ABORT) and version == 0:
             ended, self._transaction = self._transaction, [] if kind == _BEGIN else None
-            for change in ended if ended and kind == _END else ():
-                change()
+            if ended and kind == _END:
+                for change in ended:
+                    change()
         elif kind in self._types and version <= self._types[kind][0]:
             fields = FieldReader(memoryview(value), compact=True, position=3)
             change = partial(self._types[kind][1], fields, version)
@@ -136,8 +137,9 @@ class MetadataReplay:
         number, topic_id = fields.int32(), UUID(bytes=fields.uuid())
         replicas, isr, removing, adding = (fields.int32s() for _ in range(4))
         leader, leader_epoch, _partition_epoch = (fields.int32() for _ in range(3))
-        for _directory in fields.items() if version >= 1 else ():
-            fields.uuid()
+        if version >= 1:
+            for _directory in fields.items():
+                fields.uuid()
         tags = fields.tags()
         eligible, last_known = (tags[tag].int32s() if tag in tags else () for tag in (1, 2))
         self._partitions[topic_id][number] = KafkaPartition(
@@ -157,8 +159,9 @@ class MetadataReplay:
     def _eligible_removal(self, fields: FieldReader, _: int) -> None:
         name = fields.string()
         for topic_id, partitions in self._partitions.items():
-            for number in partitions if name in ("", self._names[topic_id]) else ():
-                partitions[number] = replace(partitions[number], eligible=(), last_known_eligible=())
+            if name in ("", self._names[topic_id]):
+                for number in partitions:
+                    partitions[number] = replace(partitions[number], eligible=(), last_known_eligible=())
 
     def _config(self, fields: FieldReader, _: int) -> None:
         settings = self._configs.setdefault((ConfigResourceType(fields.int8()), fields.string()), {})

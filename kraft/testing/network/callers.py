@@ -39,10 +39,11 @@ def callers(connections: Collection[Ports], parent_pid: int) -> dict[Ports, str]
     """
     found = dict.fromkeys(connections, OUTSIDE)
     wanted = _sockets(connections)
-    for pid in descendants(parent_pid) if wanted else ():
-        held = [wanted.pop(name) for name in _held(pid) if name in wanted]
-        if held:
-            found.update(dict.fromkeys(held, _role(pid)))
+    if wanted:
+        for pid in descendants(parent_pid):
+            held = [wanted.pop(name) for name in _held(pid) if name in wanted]
+            if held:
+                found.update(dict.fromkeys(held, _role(pid)))
     return found
 
 

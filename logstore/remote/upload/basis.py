@@ -112,10 +112,11 @@ def checksum_before(remote: RemoteLog, end: int) -> Reading[int | None]:
     """The comparable checksum of the remote batch with the offset before `end`, if there is one."""
     if end == remote.end_offset:
         return remote.last_checksum
-    for span in (yield from segments_from(remote.spans, end - 1, 1)) if end > remote.start_offset else ():
-        for _, header in headers((yield span.content)):
-            if header.base_offset < end <= header.next_offset:
-                return comparable_checksum(header)
+    if end > remote.start_offset:
+        for span in (yield from segments_from(remote.spans, end - 1, 1)):
+            for _, header in headers((yield span.content)):
+                if header.base_offset < end <= header.next_offset:
+                    return comparable_checksum(header)
     return None
 
 

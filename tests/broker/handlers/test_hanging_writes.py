@@ -121,8 +121,12 @@ async def test_later_batches_queue_behind_a_write_and_other_requests_wait(tmp_pa
         producer.writer.write(encode_fetch_request(12, 1, fetch))
         await until(lambda: b"behind three batches" in healthy.read_bytes())
         may_go_on.set()
-        for offset in (1, 2, 3, 1 + FIRST_BATCHES, *range(4, len(values) + 1)) if acks else ():
-            assert decode_produce_response(VERSION, await producer.receive()).results[0].base_offset == offset
+        if acks:
+            for offset in (1, 2, 3, 1 + FIRST_BATCHES, *range(4, len(values) + 1)):
+                assert (
+                    decode_produce_response(VERSION, await producer.receive()).results[0].base_offset
+                    == offset
+                )
         (fetched,) = decode_fetch_response(12, await producer.receive()).results
         assert fetched.high_watermark == 1 + len(values)
         stored = hanging.read_bytes()

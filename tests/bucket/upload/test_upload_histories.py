@@ -80,8 +80,9 @@ class History:
     def delete_records(self):
         log = self.pair[0].log
         offset = self.rng.randint(log.start_offset, log.end_offset)
-        for replica in self.pair if not self.config.compacts else ():
-            replica.log.request_start(offset)
+        if not self.config.compacts:
+            for replica in self.pair:
+                replica.log.request_start(offset)
 
     def fail_over(self):
         for replica in self.pair:

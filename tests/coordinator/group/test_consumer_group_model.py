@@ -255,8 +255,9 @@ class ConsumerGroupModel(RuleBasedStateMachine):
             return
         for member_id, progress in group.progress.items():
             owner = group.members[member_id].instance_id or member_id
-            for partition in progress.owned if progress.epoch > 0 else ():
-                assert self.owner_in_epoch.setdefault((partition, progress.epoch), owner) == owner
+            if progress.epoch > 0:
+                for partition in progress.owned:
+                    assert self.owner_in_epoch.setdefault((partition, progress.epoch), owner) == owner
 
     @invariant()
     def members_are_assigned_only_subscribed_topics(self) -> None:

@@ -92,8 +92,9 @@ def _items(node: Any) -> Iterator[tuple[str, str]]:
         if any(queries) and node.get("type") != "row":
             yield node.get("title") or node.get("alert", ""), " ".join(queries)
         node = [value for key, value in node.items() if key != "targets"]
-    for each in node if isinstance(node, list) else ():
-        yield from _items(each)
+    if isinstance(node, list):
+        for each in node:
+            yield from _items(each)
 
 
 def _finds(name: str, matchers: str, series: Series, exported: set[str]) -> bool:

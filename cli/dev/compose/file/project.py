@@ -74,8 +74,9 @@ class _Reader:
         documents = [document for file in files for document in self._documents(file)]
         source = Source(directory, variables, _shared_files(documents))
         for document in documents:
-            for entry in document["include"].items() if "include" in document else ():
-                self._include(entry, source, depth)
+            if "include" in document:
+                for entry in document["include"].items():
+                    self._include(entry, source, depth)
             services = _services_of(document)
             for name, node in services.items():
                 if not _SERVICE_NAME.fullmatch(name):

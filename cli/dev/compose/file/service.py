@@ -84,10 +84,11 @@ class Service:
         """The names under which other services reach this service."""
         names = {self.name, self.text("hostname"), self.text("container_name")}
         for node, source in self._values("networks"):
-            for network in node.value.values() if isinstance(node.value, dict) else ():
-                aliases = network.entries("a network").get("aliases")
-                names |= {self._text(each, source) for each in (aliases.items() if aliases else ())}
-                names.add(self._field(network, source, "ipv4_address"))
+            if isinstance(node.value, dict):
+                for network in node.value.values():
+                    aliases = network.entries("a network").get("aliases")
+                    names |= {self._text(each, source) for each in (aliases.items() if aliases else ())}
+                    names.add(self._field(network, source, "ipv4_address"))
         return {each.lower() for each in names if each}
 
     @cached_property
@@ -141,8 +142,9 @@ class Service:
             if found is None or any(int(each or 0) > 65535 for each in found.groups()[:4]):
                 raise node.place.mistake(f"{self.name}: {text!r} is not a port", 'Write it like "9092:9092".')
             first, host = int(found[3]), int(found[1] or 0)
-            for port in range(first, int(found[4] or first) + 1) if found[5] in {None, "tcp"} else ():
-                ports.setdefault(port, []).append(host and host + port - first)
+            if found[5] in {None, "tcp"}:
+                for port in range(first, int(found[4] or first) + 1):
+                    ports.setdefault(port, []).append(host and host + port - first)
         return ports
 
     @cached_property

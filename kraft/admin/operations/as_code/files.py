@@ -116,8 +116,9 @@ def _resources(kind: Kind, node: Node) -> Iterator[Resource]:
         case Kind.QUOTA:
             yield from map(read_quota, node.items() if node.value else ())
         case Kind.ACL:
-            for each in node.items() if node.value else ():
-                yield from read_acls(each)
+            if node.value:
+                for each in node.items():
+                    yield from read_acls(each)
 
 
 def _topic(name: str, node: Node) -> Resource:

@@ -29,15 +29,18 @@ async def check_planned(
     refusals, warnings = list[str](), list[str]()
     try:
         parsed = await _parsed(subject, new, find, is_stored=False)
-        for old in (earlier if level.endswith("TRANSITIVE") else earlier[-1:]) if directions else ():
-            against = f"Against version {old.version}"
-            if old.schema_type != new.schema_type:
-                refusals.append(f"{against}: the type changes from {old.schema_type} to {new.schema_type}")
-                continue
-            before = await _parsed(subject, old, find, is_stored=True)
-            for verdict in (parsed.check(before, each, lenient=lenient) for each in directions):
-                refusals += (f"{against}: {each}" for each in verdict.refusals)
-                warnings += (f"{against}: {each}" for each in verdict.warnings)
+        if directions:
+            for old in earlier if level.endswith("TRANSITIVE") else earlier[-1:]:
+                against = f"Against version {old.version}"
+                if old.schema_type != new.schema_type:
+                    refusals.append(
+                        f"{against}: the type changes from {old.schema_type} to {new.schema_type}"
+                    )
+                    continue
+                before = await _parsed(subject, old, find, is_stored=True)
+                for verdict in (parsed.check(before, each, lenient=lenient) for each in directions):
+                    refusals += (f"{against}: {each}" for each in verdict.refusals)
+                    warnings += (f"{against}: {each}" for each in verdict.warnings)
     except MissingExtraError as error:
         return [f"the schema is checked only when it is registered: {error}"]
     except InvalidSchemaError as error:

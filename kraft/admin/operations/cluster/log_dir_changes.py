@@ -136,8 +136,9 @@ async def _chosen(
     """The broker's directories, and the chosen replicas with their paths."""
     if choice.partitions and not choice.topics:
         raise invalid("--partition needs a topic", "Pass --topic.")
-    for topic in await require_topics(target, choice.topics) if choice.partitions else ():
-        select_partitions(topic, choice.partitions)
+    if choice.partitions:
+        for topic in await require_topics(target, choice.topics):
+            select_partitions(topic, choice.partitions)
     directories = (await list_log_dirs(target, [broker], choice.topics)).directories
     sources = directories if choice.source is None else [_named(directories, choice.source)]
     if choice.source is not None and sources[0].error:

@@ -244,17 +244,19 @@ def _with_controllers(
     brokers: dict[int, NodeOverview], quorum: QuorumOverview | None
 ) -> tuple[NodeOverview, ...]:
     nodes = brokers.copy()
-    for voter in quorum.voters if quorum else ():
-        node = nodes.get(voter.node_id) or NodeOverview(
-            voter.node_id, (), "down" if voter.state == "down" else "up"
-        )
-        nodes[voter.node_id] = replace(
-            node, roles=(*node.roles, "controller"), active_controller=voter.state == "active"
-        )
-    for each in quorum.observers if quorum else ():
-        if each.state == "learner":
-            is_down = each.silent_ms is None or each.silent_ms >= SILENT_MS
-            node = nodes.get(each.node_id) or NodeOverview(each.node_id, (), "down" if is_down else "up")
-            if "controller" not in node.roles:  # a voter with a new disk is a learner under the same id
-                nodes[each.node_id] = replace(node, roles=(*node.roles, "controller"), learner=True)
+    if quorum:
+        for voter in quorum.voters:
+            node = nodes.get(voter.node_id) or NodeOverview(
+                voter.node_id, (), "down" if voter.state == "down" else "up"
+            )
+            nodes[voter.node_id] = replace(
+                node, roles=(*node.roles, "controller"), active_controller=voter.state == "active"
+            )
+    if quorum:
+        for each in quorum.observers:
+            if each.state == "learner":
+                is_down = each.silent_ms is None or each.silent_ms >= SILENT_MS
+                node = nodes.get(each.node_id) or NodeOverview(each.node_id, (), "down" if is_down else "up")
+                if "controller" not in node.roles:  # a voter with a new disk is a learner under the same id
+                    nodes[each.node_id] = replace(node, roles=(*node.roles, "controller"), learner=True)
     return tuple(nodes[key] for key in sorted(nodes))

@@ -44,11 +44,14 @@ async def observe_groups(
     """
     aged = await RecordAges(target).add_to(groups)
     suspects: _Suspects = {}
-    for group in aged if observe_ms else ():
-        for each in group.offsets:
-            is_cleared = history is not None and history.has_seen_progress(group, each)
-            if not is_cleared and may_be_stuck(group, each, (each.lag_ms or 0) + observe_ms, stuck_after_ms):
-                suspects.setdefault(group.group_id, set()).add((each.topic, each.partition))
+    if observe_ms:
+        for group in aged:
+            for each in group.offsets:
+                is_cleared = history is not None and history.has_seen_progress(group, each)
+                if not is_cleared and may_be_stuck(
+                    group, each, (each.lag_ms or 0) + observe_ms, stuck_after_ms
+                ):
+                    suspects.setdefault(group.group_id, set()).add((each.topic, each.partition))
     if suspects and on_watch is not None:
         on_watch()
     stuck, unknown = await _standing_still(target, aged, suspects, observe_ms / 1000)

@@ -97,11 +97,12 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
 
 
 def _check_machines(wanted: ReplicaLists, machines: Mapping[int, int]) -> None:
-    for (topic, partition), replicas in wanted.items() if machines else ():
-        for machine, count in Counter(machines.get(each, each) for each in replicas).items():
-            if count > 1:
-                reason = f"the plan puts {count} replicas of {topic}-{partition} on machine {machine}"
-                raise invalid(reason, "Choose one broker of each machine; see `kraft brokers list`.")
+    if machines:
+        for (topic, partition), replicas in wanted.items():
+            for machine, count in Counter(machines.get(each, each) for each in replicas).items():
+                if count > 1:
+                    reason = f"the plan puts {count} replicas of {topic}-{partition} on machine {machine}"
+                    raise invalid(reason, "Choose one broker of each machine; see `kraft brokers list`.")
 
 
 def _busy(move: PartitionMove) -> OperationError:

@@ -101,14 +101,13 @@ async def creation_differences(
     found: list[tuple[str, object, object]] = [
         (label, has, wanted) for label, has, wanted in counts if has and wanted not in (-1, has)
     ]
-    for described in (
-        (await topic_values(target, [existing.name], list(configs))).resources if configs else ()
-    ):
-        found += (
-            (key, value, configs[key])
-            for key, value in described.values().items()
-            if key in configs and not is_same_value(value, parse_config_value(key, configs[key]))
-        )
+    if configs:
+        for described in (await topic_values(target, [existing.name], list(configs))).resources:
+            found += (
+                (key, value, configs[key])
+                for key, value in described.values().items()
+                if key in configs and not is_same_value(value, parse_config_value(key, configs[key]))
+            )
     return [f"{existing.name} keeps {label} {has} instead of {wanted}" for label, has, wanted in found]
 
 

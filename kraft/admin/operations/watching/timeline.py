@@ -72,10 +72,11 @@ class Timeline:
                 text = f"{node.roles[0]} {node.node_id} is {node.state}"
                 yield ClusterEvent(now_ms, "node", text, node.state != "up", node.node_id)
         present = {each.node_id for each in overview.nodes}
-        for node in self._overview.brokers if self._overview else ():
-            if node.node_id not in present:
-                del self._states[node.node_id]
-                yield ClusterEvent(now_ms, "node", f"broker {node.node_id} has left", True, node.node_id)
+        if self._overview:
+            for node in self._overview.brokers:
+                if node.node_id not in present:
+                    del self._states[node.node_id]
+                    yield ClusterEvent(now_ms, "node", f"broker {node.node_id} has left", True, node.node_id)
 
     def _of_quorum(
         self, survey: Survey, quorum: QuorumOverview | None, now_ms: int

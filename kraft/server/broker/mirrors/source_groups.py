@@ -77,11 +77,12 @@ async def read_group(
     for answer in (await source.call(ApiKey.OFFSET_FETCH, request, broker_id)).groups:
         _check_group(answer.error_code, f"the offsets of group {group.group_id!r}")
         for topic in answer.topics:
-            for partition in topic.partitions if topic.name in topics else ():
-                offset = PENDING if partition.error_code else max(-1, partition.committed_offset)
-                found.append(
-                    NewOffset(topic.name, partition.partition_index, offset, -1, partition.metadata or "")
-                )
+            if topic.name in topics:
+                for partition in topic.partitions:
+                    offset = PENDING if partition.error_code else max(-1, partition.committed_offset)
+                    found.append(
+                        NewOffset(topic.name, partition.partition_index, offset, -1, partition.metadata or "")
+                    )
     return SourceGroup(found, {})
 
 
@@ -122,9 +123,12 @@ async def _queue_positions(
     for group in (await source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)).groups:
         _check_group(group.error_code, f"the offsets of queue {group_id!r}")
         for topic in group.topics:
-            for partition in topic.partitions if topic.topic_name in topics else ():
-                position = (PENDING, -1) if partition.error_code else (partition.start_offset, partition.lag)
-                found[topic.topic_name, partition.partition_index] = _QueuePosition(*position)
+            if topic.topic_name in topics:
+                for partition in topic.partitions:
+                    position = (
+                        (PENDING, -1) if partition.error_code else (partition.start_offset, partition.lag)
+                    )
+                    found[topic.topic_name, partition.partition_index] = _QueuePosition(*position)
     return found
 
 

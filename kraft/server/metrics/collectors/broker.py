@@ -89,9 +89,10 @@ class BrokerCollector:
         if self._strays is None or self._strays.done():
             self._strays = asyncio.ensure_future(directories.stray_logs())
         await asyncio.wait([self._strays], timeout=DISK_TIMEOUT)
-        for path, strays in self._strays.result().items() if self._strays.done() else ():
-            out.add(BrokerMetrics.STRAY_LOGS, len(strays), path)
-            out.add(BrokerMetrics.STRAY_BYTES, sum(each.size for each in strays), path)
+        if self._strays.done():
+            for path, strays in self._strays.result().items():
+                out.add(BrokerMetrics.STRAY_LOGS, len(strays), path)
+                out.add(BrokerMetrics.STRAY_BYTES, sum(each.size for each in strays), path)
 
     async def _directory_states(self, out: Exposition) -> None:
         states, offline = self._context.log_directories.states, 0
@@ -112,7 +113,8 @@ class BrokerCollector:
                 None, lambda: {path: directories.space(path) for path in directories.states.online}
             )
         await asyncio.wait([self._space], timeout=DISK_TIMEOUT)
-        for path, (size, usable) in self._space.result().items() if self._space.done() else ():
-            if size >= 0:
-                out.add(BrokerMetrics.LOG_DIR_SIZE, size, path)
-                out.add(BrokerMetrics.LOG_DIR_USABLE, usable, path)
+        if self._space.done():
+            for path, (size, usable) in self._space.result().items():
+                if size >= 0:
+                    out.add(BrokerMetrics.LOG_DIR_SIZE, size, path)
+                    out.add(BrokerMetrics.LOG_DIR_USABLE, usable, path)

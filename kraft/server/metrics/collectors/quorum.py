@@ -74,10 +74,13 @@ class VoterCollector:
         out.add(QuorumMetrics.LOG_END, driver.log.last_index + 1)
         out.add(QuorumMetrics.VOTERS, len(driver.voters.ids))
         out.add(QuorumMetrics.CONNECTED, len({status.node_id, *links.connected()} & {*driver.voters.ids}))
-        for voter in status.voters if status.leader_id == status.node_id else ():
-            out.add(
-                QuorumMetrics.VOTER_LAG, max(0, status.high_watermark - voter.log_end_offset), voter.node_id
-            )
+        if status.leader_id == status.node_id:
+            for voter in status.voters:
+                out.add(
+                    QuorumMetrics.VOTER_LAG,
+                    max(0, status.high_watermark - voter.log_end_offset),
+                    voter.node_id,
+                )
         out.add(QuorumMetrics.LEADER_CHANGES, self._elections)
         out.add(QuorumMetrics.SNAPSHOTS, driver.counters.snapshots_taken)
         out.add(QuorumMetrics.SENT, self._messages["sent"])

@@ -119,8 +119,9 @@ class RequestCollector:
         out.add(RequestMetrics.SESSION_PARTITIONS, self._sessions.partitions)
         out.add(RequestMetrics.EVICTIONS, self._sessions.evictions)
         for (api, version), meter in self._meters.items():
-            for name in _names(api) if meter.count else ():
-                out.add(RequestMetrics.COUNT, meter.count, name, version)
+            if meter.count:
+                for name in _names(api):
+                    out.add(RequestMetrics.COUNT, meter.count, name, version)
         for (key, code), count in self._errors.items():
             out.add(RequestMetrics.ERRORS, count, SERVED_APIS[key].name, _ERROR_NAMES.get(code, code))
         await self._add_times(out)
@@ -131,9 +132,10 @@ class RequestCollector:
             for times in self._times.values():
                 times.begin_window()
         for api, times in self._times.items():
-            for name in _names(api) if (quantiles := times.quantiles()) else ():
-                rows = [(f'request="{name}",quantile="{each}"', it) for each, it in quantiles.items()]
-                await out.add_rows(_STAGES, rows)
+            if quantiles := times.quantiles():
+                for name in _names(api):
+                    rows = [(f'request="{name}",quantile="{each}"', it) for each, it in quantiles.items()]
+                    await out.add_rows(_STAGES, rows)
 
 
 def _names(api: Api) -> tuple[str, ...]:

@@ -208,8 +208,9 @@ class LetterSender(DeadLetterReplay):
     def report(self, destination: str) -> ProduceReport:
         """The written records. The report has offsets only if all records went to one topic."""
         written: dict[int, WrittenRange] = {}
-        for batch in self.stored if len(self.sent) == 1 else ():
-            add_written(written, batch)
+        if len(self.sent) == 1:
+            for batch in self.stored:
+                add_written(written, batch)
         partitions = tuple(written[each] for each in sorted(written))
         return ProduceReport(destination, self.sent.total(), partitions, self.notes)
 

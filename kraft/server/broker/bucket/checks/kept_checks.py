@@ -135,9 +135,10 @@ class KeptChecks(Part):
             return str(error)
         listing.intact_pages.update(pages)
         image = await asyncio.to_thread(metadata_of, catalog, None)
-        for table in saved_tables(image).values() if allows(image, Level.RESTORABLE_TABLES) else ():
-            if fault := await table_fault(stores[0], table, listing.table_files):
-                return fault
+        if allows(image, Level.RESTORABLE_TABLES):
+            for table in saved_tables(image).values():
+                if fault := await table_fault(stores[0], table, listing.table_files):
+                    return fault
         return None
 
 

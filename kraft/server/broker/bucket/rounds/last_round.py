@@ -116,15 +116,16 @@ class LastRounds(Part):
         """Name the records that no running broker will upload. Producers may have gone on until now."""
         image, local_id = self._access.image, self._base.identity.node_id
         missing: dict[str, int] = {}
-        for replica in self._base.replicas if image.bucket.url else ():
-            partition = image.topics.partition(*replica.key)
-            if partition is None or (partition.has_leader and partition.leader != local_id):
-                continue
-            snapshot = PartitionSnapshot(
-                replica.leader_epoch, replica.log.start_offset, replica.high_watermark
-            )
-            if records := self._missing(replica.key, snapshot):
-                missing[replica.topic] = missing.get(replica.topic, 0) + records
+        if image.bucket.url:
+            for replica in self._base.replicas:
+                partition = image.topics.partition(*replica.key)
+                if partition is None or (partition.has_leader and partition.leader != local_id):
+                    continue
+                snapshot = PartitionSnapshot(
+                    replica.leader_epoch, replica.log.start_offset, replica.high_watermark
+                )
+                if records := self._missing(replica.key, snapshot):
+                    missing[replica.topic] = missing.get(replica.topic, 0) + records
         if missing:
             self._events.warning(
                 "backup.incomplete",

@@ -165,9 +165,10 @@ class BackupState:
             restored, found, size = topic.restored, saved.get(topic.topic_id.bytes), 0
             if not (image.bucket.url or restored) or not is_visible(topic.name):
                 continue
-            for log in found.partitions if found else ():
-                size += log.size
-                yield
+            if found:
+                for log in found.partitions:
+                    size += log.size
+                    yield
             origin = restored.urls[0] if restored and restored.urls[0] != image.bucket.url else None
             if is_moving and is_tiered(image.configs.topic(topic.name)):
                 origin = origin or image.bucket.url

@@ -414,18 +414,19 @@ class SharePartitionDriver:
     def _serve(self, core: SharePartition) -> None:
         """Offer the records to the oldest fetches, until no record is left."""
         end, served, told = self._log_end(core), 0, 0
-        for fetch in tuple(self.waiting) if core.supply(end) else ():
-            supply = core.supply(end)
-            if not supply or self._state is State.CLOSED:
-                return
-            if served == FETCHES_PER_STEP:
-                self.wake()
-                return
-            if fetch.only_watches and told >= supply:
-                self._set_timer(0.0)  # in case the members that were told do not come
-            elif fetch.attempt():
-                served += 1
-                told += fetch.only_watches
+        if core.supply(end):
+            for fetch in tuple(self.waiting):
+                supply = core.supply(end)
+                if not supply or self._state is State.CLOSED:
+                    return
+                if served == FETCHES_PER_STEP:
+                    self.wake()
+                    return
+                if fetch.only_watches and told >= supply:
+                    self._set_timer(0.0)  # in case the members that were told do not come
+                elif fetch.attempt():
+                    served += 1
+                    told += fetch.only_watches
 
     def _set_timer(self, deadline: float) -> None:
         """Fire at `deadline` at the latest. An early timer is left alone: most locks end by themselves."""
