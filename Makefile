@@ -308,6 +308,7 @@ generate: tools
 	$(BIN)/python -m tests.docs.lists
 	$(BIN)/python -m benchmarks.pages
 	$(MAKE) manifest
+	WRITE_OUTPUTS=1 $(BIN)/python -m pytest -q -n auto tests/docs/test_commands.py::test_the_lines_run
 
 # deploy/kubernetes.yaml, from the chart. Takes helm from the PATH, or installs it with micromamba.
 manifest: $(RUNTIME)

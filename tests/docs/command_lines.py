@@ -27,13 +27,25 @@ _CALL = re.compile(r"(^|[|;&(] *|\b(until|do) )(\w+=\S+ )*kraft(-node)? [a-z-]")
 _PREPARATION = re.compile(r"(echo|printf|export|jq|seq|curl -f) ")
 
 
+class ShownLine(str):
+    """A command of a `console` block, below which the page shows the output."""
+
+    __slots__ = ()
+
+
+def is_call(line: str) -> bool:
+    return _CALL.search(line) is not None
+
+
 def lines_of(page: Path) -> list[str]:
     """The lines that call the program, and the lines of `sh` blocks that prepare input or run `curl -f`."""
-    lines = []
+    lines: list[str] = []
     for language, block, indented in _CODE.findall(page.read_text(encoding="utf-8").replace("\\\n", "")):
         for written in (block or indented).splitlines():
             line = written.strip().removeprefix("$ ")
-            if _CALL.search(line) or (language == "sh" and _PREPARATION.match(line)):
+            if language == "console":
+                lines += [ShownLine(line)] if written.startswith("$ ") and is_call(line) else []
+            elif is_call(line) or (language == "sh" and _PREPARATION.match(line)):
                 lines.append(line)
     return lines
 

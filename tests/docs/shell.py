@@ -12,6 +12,10 @@ import pytest
 
 from cli.terminal.streams import Terminal
 from tests.docs.command_lines import PROGRAMS
+from tests.docs.wrapping import WIDTH
+
+ON_SCREEN = "ON_SCREEN=1"
+"""Before a call, lets it print as on a terminal."""
 
 _RELAY = """#!/usr/bin/env bash
 call=$(mktemp -d "$0.XXXXXX")
@@ -27,8 +31,12 @@ cat "$call/stdout" || true
 Program = Callable[[list[str], Terminal], int]
 
 
-def run_lines(lines: Sequence[str], folder: Path, program: Program) -> None:
-    """Run `lines` in the current directory, and assert that each command succeeds. `folder` is scratch."""
+def run_lines(lines: Sequence[str], folder: Path, program: Program) -> list[str]:
+    """Run `lines` in the current directory, and assert that each command succeeds. `folder` is scratch.
+
+    Returns what each call with ON_SCREEN has shown.
+    """
+    screens: list[str] = []
     for name in PROGRAMS:
         (folder / name).write_text(_RELAY)
         (folder / name).chmod(0o700)
@@ -47,14 +55,15 @@ def run_lines(lines: Sequence[str], folder: Path, program: Program) -> None:
         os.close(write_end)
         try:
             for call in calls:
-                _serve(Path(call.rstrip()), program)
+                _serve(Path(call.rstrip()), program, screens)
         except BaseException:
             os.killpg(bash.pid, signal.SIGKILL)
             raise
     assert bash.returncode == 0
+    return screens
 
 
-def _serve(call: Path, program: Program) -> None:
+def _serve(call: Path, program: Program, screens: list[str]) -> None:
     arguments, variables = (
         os.fsdecode((call / name).read_bytes()).split("\0")[:-1] for name in ("arguments", "environment")
     )
@@ -67,7 +76,13 @@ def _serve(call: Path, program: Program) -> None:
         for variable in variables:
             if variable.startswith("KRAFT_"):
                 patch.setenv(*variable.split("=", 1))
-        status = program(arguments, Terminal(out, err, stdin))
+        is_on_screen = ON_SCREEN in variables
+        terminal = Terminal(out, out if is_on_screen else err, stdin)
+        if is_on_screen:
+            terminal.is_screen, terminal.fits_tables, terminal.width = True, True, WIDTH
+        status = program(arguments, terminal)
+    if is_on_screen:
+        screens.append((call / "stdout").read_text("utf-8"))
     assert status == 0, (
         arguments,
         (call / "stderr").read_text("utf-8"),

@@ -78,6 +78,15 @@ class Stage:
         }
         """The real address for each address that a line may name."""
 
+    def page_addresses(self) -> dict[str, str]:
+        """The address that a page shows in place of each real one, the longest first."""
+        shown = {real: written for written, real in reversed(self.addresses.items())}
+        for number, node in enumerate((*self.plan.nodes, self._fourth)):
+            shown[f"{HOST}:{node.kafka_port}"] = f"localhost:{9092 + number}"
+            shown[f"{HOST}:{node.node_port}"] = f"localhost:{19092 + number}"
+        shown[str(self.plan.directory)] = "/var/lib/kraft"
+        return dict(sorted(shown.items(), key=lambda each: -len(each[0])))
+
     def prepare(self, need: str) -> None:
         """Prepare one `# needs …`. Called from another thread."""
         asyncio.run_coroutine_threadsafe(PREPARATIONS[need](self), self._loop).result()

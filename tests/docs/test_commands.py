@@ -1,7 +1,8 @@
 """The command lines of each page and of each `--help` run in bash, against a new cluster of three brokers.
 
 The cluster has the topic `orders` and the group `billing`, unless the lines create `orders` themselves.
-Before a line that ends in `# needs …`, the stage prepares what the line needs.
+Before a line that ends in `# needs …`, the stage prepares what the line needs. The outputs in
+`console` blocks are compared.
 """
 
 from __future__ import annotations
@@ -27,11 +28,13 @@ from tests.docs import command_reference
 from tests.docs.command_lines import (
     APACHE_NEEDS,
     REFERENCE,
+    ShownLine,
     all_commands,
     all_scripts,
     need_of,
 )
-from tests.docs.shell import run_lines
+from tests.docs.outputs import IS_WRITING, as_shown, check_outputs
+from tests.docs.shell import ON_SCREEN, run_lines
 from tests.docs.snippets import ROOT
 from tests.docs.stage import PREPARATIONS, Stage, new_stage
 from tests.quorum.survivor import survivor_flags
@@ -62,6 +65,7 @@ RUNNABLE = {
     for name, lines in all_scripts().items()
     if (kept := [line for line in lines if need_of(line) not in APACHE_NEEDS])
 }
+SHOWING = [name for name, lines in RUNNABLE.items() if any(isinstance(each, ShownLine) for each in lines)]
 
 
 class Machine:
@@ -106,6 +110,8 @@ def staged(line: str, stage: Stage) -> str:
         ADDRESS.sub(lambda found: stage.addresses[found[0]], line.partition(" # ")[0]),
         need_of(line),
     )
+    if isinstance(line, ShownLine):
+        command = f"{ON_SCREEN} {command}"
     if need == "a password":
         return f"echo s3cret | {command}"
     return f"kraft prepare '{need}'; {command}" if need in PREPARATIONS else command
@@ -169,7 +175,7 @@ def run_until(text: str, *arguments: str) -> int:
 
 @pytest.mark.cluster
 @pytest.mark.long
-@pytest.mark.parametrize("script", list(RUNNABLE))
+@pytest.mark.parametrize("script", SHOWING if IS_WRITING else list(RUNNABLE))
 def test_the_lines_run(script: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     lines = RUNNABLE[script]
     isolate(monkeypatch, tmp_path)
@@ -181,7 +187,10 @@ def test_the_lines_run(script: str, tmp_path: Path, monkeypatch: pytest.MonkeyPa
     with entered(new_stage(tmp_path, with_orders=with_orders)) as stage, ExitStack() as stack:
         monkeypatch.setenv("KRAFT_BOOTSTRAP", stage.plan.bootstrap)
         monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
-        run_lines([staged(line, stage) for line in lines], tmp_path / "bin", Machine(script, stage, stack))
+        machine = Machine(script, stage, stack)
+        screens = run_lines([staged(line, stage) for line in lines], tmp_path / "bin", machine)
+    if script in SHOWING:
+        check_outputs(ROOT / script, [as_shown(each, stage.page_addresses()) for each in screens])
 
 
 def test_each_help_explains_every_flag_and_has_an_example() -> None:
