@@ -81,8 +81,10 @@ def _facts(result: DryRun) -> Iterator[tuple[str, str]]:
             yield "recovers", f"the logs in {directory.path}, since Kafka has not stopped cleanly"
     for topic, count in result.expiry.deleted.items():
         yield "deletes", f"up to {counted(count, 'record')} of {topic} at once, by its retention"
+    if topics := result.expiry.compacted:
+        yield "compacts", f"{_named(topics)}, which may at once keep only the last record of each key"
     if topics := result.expiry.by_default:
-        names = ", ".join(topics[:_MOST_NAMES]) + (", …" if topics[_MOST_NAMES:] else "")
+        names = _named(topics)
         yield "assumes", f"the default retention of 7 days for {names}. Set log.retention.ms as Kafka had it"
     for group in result.streams_groups:
         yield "stops", f"the application of the group {group}. {STREAMS_REMEDY}"
@@ -98,6 +100,10 @@ def _facts(result: DryRun) -> Iterator[tuple[str, str]]:
         yield "waits for", f"the nodes {listed(result.awaited)}, whose metadata may be newer"
     if result.is_live:
         yield "not known", "while Kafka runs: whether links work, and whether the stop will be clean"
+
+
+def _named(topics: list[str]) -> str:
+    return ", ".join(topics[:_MOST_NAMES]) + (", …" if topics[_MOST_NAMES:] else "")
 
 
 def _disk_facts(disk: Disk) -> Iterator[tuple[str, str]]:

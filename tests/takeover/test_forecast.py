@@ -67,6 +67,15 @@ def test_a_default_must_not_delete_records_whatever_the_times_of_the_files(days,
     assert (status, "default retention of 7 days would delete up to 3 of" in output) == (1, True), output
 
 
+def test_the_topics_that_a_setting_compacts_are_named(directory: Path) -> None:
+    def compacted(*flags: str) -> str:
+        return "".join(re.findall(r"^compacts .*", report(directory, *flags), re.MULTILINE))
+
+    with_policy = compacted("--set=log.cleanup.policy=compact")
+    assert with_policy not in ("", compacted())
+    assert "__" not in with_policy
+
+
 def test_a_default_that_deletes_nothing_yet_is_named(directory: Path) -> None:
     status, output = command("check", [with_age(directory, 1)], keeps_all=False)
     assert (status, "assumes    the default retention of 7 days" in output) == (0, True), output

@@ -36,7 +36,8 @@ def report_unknown(reader: SettingsReader, name: str, *, as_kafka: bool = False)
             advice = f"Did you mean {prefix}{near.upper().replace('.', '_')}?"
         reader.warn(name, f"unknown setting, so the variable is ignored. {advice}")
     elif as_kafka and setting.source is SettingSource.FILE:
-        reader.warn(name, f"unknown setting, ignored as in Kafka{f'. Did you mean {near}?' if near else ''}")
+        hint = f". Did you mean {near}?" if near and not _may_be_of_plugin(name, near, known) else ""
+        reader.warn(name, f"unknown setting, ignored as in Kafka{hint}")
     elif name in TOPIC_KEYS:
         reader.refuse(name, _about_topic_key(TOPIC_KEYS[name], setting.text))
     elif setting.source is SettingSource.FILE and _may_be_of_plugin(name, near, known):

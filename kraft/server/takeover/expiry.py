@@ -32,6 +32,8 @@ class Expiry(NamedTuple):
     """The number of offsets that the first pass deletes, by topic."""
     by_default: list[str]
     """The topics whose records expire by the default of `retention.ms`."""
+    compacted: list[str]
+    """The users' topics that the cleaner may compact at once, since Kafka's active segments are closed."""
 
 
 def first_expiry(takeover: Takeover, now_ms: int, ahead_ms: int = 0) -> Expiry:
@@ -41,9 +43,11 @@ def first_expiry(takeover: Takeover, now_ms: int, ahead_ms: int = 0) -> Expiry:
     """
     image, settings = takeover.image, BrokerConfiguration(takeover.config.node_id, takeover.config.static)
     deleted: Counter[str] = Counter()
-    by_default = set()
+    by_default, compacted = set(), set()
     for log in (each for directory in takeover.directories for each in directory.logs):
         config, layers = settings.log_config(image, log.topic), settings.layers(image, log.topic)
+        if config.compacts and not log.topic.startswith("__"):
+            compacted.add(log.topic)
         if not config.deletes:
             continue
         if log.is_compacted and _is_default("cleanup.policy", layers):
@@ -54,7 +58,7 @@ def first_expiry(takeover: Takeover, now_ms: int, ahead_ms: int = 0) -> Expiry:
             if count > expiring(log, config, now_ms, by_age=False):
                 _refuse_deletion(log, count, "retention of 7 days")
         deleted[log.topic] += expiring(log, config, now_ms)
-    return Expiry(dict(sorted((+deleted).items())), sorted(by_default))
+    return Expiry(dict(sorted((+deleted).items())), sorted(by_default), sorted(compacted))
 
 
 def _is_default(key: str, layers: ConfigLayers) -> bool:
