@@ -146,9 +146,10 @@ async def compare(other: str, rounds: int, *, requests_only: bool) -> list[Figur
         pythons = (sys.executable, other)[order]
         for name, turns in (await costs_of_requests(bench, pythons)).items():
             pairs[f"{name}, CPU-µs"] += [costs[order] for costs in turns]
-        for size in () if requests_only else SAMPLES:
-            for name, costs in (await costs_of_pair(bench, pythons, size)).items():
-                pairs[name].append(costs[order])
+        if not requests_only:
+            for size in SAMPLES:
+                for name, costs in (await costs_of_pair(bench, pythons, size)).items():
+                    pairs[name].append(costs[order])
     return [compared(name, costs) for name, costs in pairs.items()]
 
 

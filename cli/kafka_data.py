@@ -58,11 +58,12 @@ def follows_kafka(given: Mapping[str, Setting], environment: Mapping[str, str]) 
 def with_kafkas_node_id(given: Mapping[str, Setting], environment: Mapping[str, str]) -> dict[str, Setting]:
     """The settings with the id of Kafka's node, if they have no id. ZooKeeper may have chosen that id."""
     has_id = any(key in given and given[key].text.strip() not in ("", "-1") for key in _ID_KEYS)
-    for directory in () if has_id else named_directories(given, environment):
-        with suppress(ConfigError, ValueError):
-            stored = read_file(f"{own_directory(directory)}/{META_PROPERTIES}")
-            if found := next((stored[key] for key in _ID_KEYS if key in stored), None):
-                return {**given, "node.id": found} if found.text.isdecimal() else dict(given)
+    if not has_id:
+        for directory in named_directories(given, environment):
+            with suppress(ConfigError, ValueError):
+                stored = read_file(f"{own_directory(directory)}/{META_PROPERTIES}")
+                if found := next((stored[key] for key in _ID_KEYS if key in stored), None):
+                    return {**given, "node.id": found} if found.text.isdecimal() else dict(given)
     return dict(given)
 
 

@@ -162,12 +162,13 @@ def main() -> int:
     status = _run_clients(chosen) if chosen.clients or not names else 0
     if selected := [each for each in registry.registry_clients() if runs_all or names & {each, registry.ALL}]:
         status |= _run_registry(chosen, selected, may_skip=runs_all)
-    for name in () if chosen.list else stack:
-        try:
-            status |= _OWN_RUNS[name]() if name in _OWN_RUNS else _run_program(name)
-        except Unavailable as reason:
-            _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
-            status |= bool(named)
+    if not chosen.list:
+        for name in stack:
+            try:
+                status |= _OWN_RUNS[name]() if name in _OWN_RUNS else _run_program(name)
+            except Unavailable as reason:
+                _CONSOLE.print(f"left out: {name}: {reason}", markup=False)
+                status |= bool(named)
     return status
 
 

@@ -154,9 +154,10 @@ class ApplicationHistory(ClusterHistory):
                 yield f"{entry.topic.name}-{entry.number} has an open transaction"
         for machine in self._machines.values():
             broker = None if machine.process is None else machine.process.broker
-            for each in () if broker is None else broker.context.shares.manager.summaries():
-                if each.in_flight or each.backing_off or each.awaiting_dead_letter:
-                    yield f"queue {each.group_id} has unfinished tasks in {each.topic}-{each.partition}"
+            if broker is not None:
+                for each in broker.context.shares.manager.summaries():
+                    if each.in_flight or each.backing_off or each.awaiting_dead_letter:
+                        yield f"queue {each.group_id} has unfinished tasks in {each.topic}-{each.partition}"
 
     # -- Simulation -------------------------------------------------------------------------------
 

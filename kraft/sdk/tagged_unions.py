@@ -59,9 +59,10 @@ def _declared_tags(cls: type) -> dict[str, tuple[object, ...]]:
     tags: dict[str, tuple[object, ...]] = {}
     if getattr(described, "tag", None) is not None and not described.array_like:
         tags[described.tag_field] = (described.tag,)
-    for field in () if getattr(described, "array_like", False) else described.fields:
-        if isinstance(field.type, inspect.LiteralType):
-            tags[field.encode_name] = field.type.values
+    if not getattr(described, "array_like", False):
+        for field in described.fields:
+            if isinstance(field.type, inspect.LiteralType):
+                tags[field.encode_name] = field.type.values
     return tags
 
 

@@ -351,8 +351,9 @@ class Controller:
             self._balance.note_end_of_outage(now)
         if not self._links.confirmed:
             return decision
-        for reporter in () if decision.records else reporters:
-            view = yield from route_around(view, reporter, self._links.unreached_by(view, reporter))
+        if not decision.records:
+            for reporter in reporters:
+                view = yield from route_around(view, reporter, self._links.unreached_by(view, reporter))
         sources = self._links.unreachable_from(view, broker)
         return Decision(decision.records, replace(decision.reply, unreachable_from=sources))
 

@@ -184,9 +184,10 @@ async def _describe(target: Target, topics: Sequence[CachedTopic], options: argp
         if not filters and (overrides or not options.topics_with_overrides):
             print(_topic_line(topic, overrides, partitions[topic.name]))
         min_isr = int(configs[topic.name].values()["min.insync.replicas"])
-        for each in () if options.topics_with_overrides else partitions[topic.name]:
-            if not filters or filters & conditions(each, min_isr, target.cluster.brokers):
-                print(_partition_line(topic, each))
+        if not options.topics_with_overrides:
+            for each in partitions[topic.name]:
+                if not filters or filters & conditions(each, min_isr, target.cluster.brokers):
+                    print(_partition_line(topic, each))
 
 
 def conditions(partition: _Partition, min_isr: int, brokers: Container[int]) -> set[str]:

@@ -205,8 +205,9 @@ class RecordFeed(Generic[K, V]):
             raise UsageError("A reader can be opened only once. Call read() again.")
         # A regular client raises the errors of opening to its caller. A lazy client has nobody to tell.
         may_wait = not self._needs_topics and (self._wait_for_topics or self._runtime.is_lazy)
-        for name in () if may_wait else self.topic_names:
-            await self._check_partitions(name)
+        if not may_wait:
+            for name in self.topic_names:
+                await self._check_partitions(name)
         with explained():
             await self.consumer.topics.refresh()
             if may_wait and not self._wait_for_topics:

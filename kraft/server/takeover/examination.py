@@ -66,8 +66,9 @@ def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examinat
     """Raises TakeoverError, OSError, StorageError. A dry run reads all metadata within the node's reach."""
     paths, without = [Path(each) for each in directories_of(config)], _left_out(config)
     is_live = is_dry_run and does_kafka_run(paths)
-    for path in () if is_live else paths:
-        lock_out_kafka(path, create=False)
+    if not is_live:
+        for path in paths:
+            lock_out_kafka(path, create=False)
     fingerprints = {} if is_dry_run else {path: fingerprint_of(path) for path in paths}
     directories = [examine_directory(path, is_live=is_live) for path in paths]
     for directory in directories:

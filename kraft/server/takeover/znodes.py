@@ -253,12 +253,15 @@ def _acls(tree: _Tree) -> Iterator[Acl]:
         for below in tree.below(root):
             path, (kind, _, name) = f"{root}/{below}", below.partition("/")
             stored = tree.read(path, _Acls)
-            for entry in () if stored is None else stored.acls:
-                with tree.interpreting(path):
-                    resource_type = _code(ResourceType, kind)
-                    operation = _code(AclOperation, entry.operation)
-                    permission = _code(Permission, entry.permission_type)
-                yield Acl(resource_type, name, pattern, entry.principal, entry.host, operation, permission)
+            if stored is not None:
+                for entry in stored.acls:
+                    with tree.interpreting(path):
+                        resource_type = _code(ResourceType, kind)
+                        operation = _code(AclOperation, entry.operation)
+                        permission = _code(Permission, entry.permission_type)
+                    yield Acl(
+                        resource_type, name, pattern, entry.principal, entry.host, operation, permission
+                    )
 
 
 def _code(codes: type[Code], word: str) -> Code:

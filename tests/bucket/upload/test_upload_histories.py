@@ -150,9 +150,10 @@ class History:
         for position, header in headers(data):
             if header.last_offset >= start:
                 assert EpochCache(remote.epochs).epoch_at(header.last_offset) == header.partition_leader_epoch
-            for kept in () if header.is_control else records(data, position):
-                record = header.producer_id, kept.offset
-                assert kept.offset < start or (record in hidden) == (record in aborted)
+            if not header.is_control:
+                for kept in records(data, position):
+                    record = header.producer_id, kept.offset
+                    assert kept.offset < start or (record in hidden) == (record in aborted)
 
 
 @pytest.mark.parametrize("config", [LogConfig(segment_bytes=900), COMPACTED], ids=["delete", "compact"])

@@ -161,14 +161,15 @@ class Promotion:
         topics = tuple(topic for topic in status.select(self._words) if topic.name not in self._earlier)
         warnings = [*self.report.warnings, *self._activity(status, topics)]
         late, unknown = [], []
-        for topic in () if self._is_forced else topics:
-            ends = {partition.partition: partition.source_end for partition in topic.partitions}
-            for index, stop_offset in sorted(topic.stop_offsets.items()):
-                end = ends.get(index)
-                if end is None:
-                    unknown.append(f"{topic.name}-{index}")
-                elif end > stop_offset:
-                    late.append(LateRecords(topic.name, index, stop_offset, end))
+        if not self._is_forced:
+            for topic in topics:
+                ends = {partition.partition: partition.source_end for partition in topic.partitions}
+                for index, stop_offset in sorted(topic.stop_offsets.items()):
+                    end = ends.get(index)
+                    if end is None:
+                        unknown.append(f"{topic.name}-{index}")
+                    elif end > stop_offset:
+                        late.append(LateRecords(topic.name, index, stop_offset, end))
         if status.late is not None:
             stop_offsets = {topic.name: topic.stop_offsets for topic in topics}
             late += (  # partitions that the source has added meanwhile

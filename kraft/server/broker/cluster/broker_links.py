@@ -100,15 +100,17 @@ class BrokerLinks(Part):
                 self._follow(peer, broker)
             if broker.fenced and not was.fenced and broker.epoch == was.epoch:
                 peer.drop_if_resting("the broker was fenced")
-        for broker_id in () if is_large(image) else image.brokers:
-            self.peer(broker_id)
+        if not is_large(image):
+            for broker_id in image.brokers:
+                self.peer(broker_id)
 
     def replica_added(self, replica: LocalReplica) -> None:
         """Link to the other replicas, so that a broken link is known before one of them is to lead."""
         topic = self._image.topics.get(replica.topic)
         partition = None if topic is None else topic.partition(replica.index)
-        for broker_id in () if partition is None else partition.replicas:
-            self.peer(broker_id)
+        if partition is not None:
+            for broker_id in partition.replicas:
+                self.peer(broker_id)
 
     def registered_only(self, handler: CallHandler) -> CallHandler:
         """Let `check_registered` precede each call of a handler."""

@@ -64,9 +64,10 @@ class DirectoryStates:
     def tied_to(self, topic_id: UUID, index: int) -> Collection[str] | None:
         """The directories in which a replica's log counts (see `reported_logs`); None for all."""
         partition = self._topics.partition(topic_id.bytes, index)
-        for member in () if partition is None else partition.former_isr:
-            if member.broker_id == self._node_id and member.log_dirs:
-                return [path for path, each in self.ids.items() if each in member.log_dirs]
+        if partition is not None:
+            for member in partition.former_isr:
+                if member.broker_id == self._node_id and member.log_dirs:
+                    return [path for path, each in self.ids.items() if each in member.log_dirs]
         return None
 
     def cordon(self, names: Iterable[str]) -> None:

@@ -62,8 +62,9 @@ class DirectoryWatch(Part):
         self._states.follow(self._node_id, image.topics)
         if image.features is not before.features:
             self._states.may_go_offline = allows(image, Level.SELF_MANAGEMENT)
-            for path, reason in () if self._states.may_go_offline else self._states.offline.items():
-                raise StorageError(path, reason)
+            if not self._states.may_go_offline:
+                for path, reason in self._states.offline.items():
+                    raise StorageError(path, reason)
         if image.configs is not before.configs:
             names = self._configuration.current_value(image, CORDONED_LOG_DIRS)
             assert isinstance(names, tuple)

@@ -62,12 +62,13 @@ class SourceLog:
         for at, header in source_headers(batches):
             if not check_crc(batches, at, header):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at {header.base_offset} is damaged")
-            for record in () if header.is_control else records(batches, at, limit=MAX_BATCH_BYTES):
-                if record.offset >= self.offset:
-                    self._skip_to(record.offset)
-                    self._take(record.offset, record.key, record.value)
-                    self.offset = record.offset + 1
-                yield
+            if not header.is_control:
+                for record in records(batches, at, limit=MAX_BATCH_BYTES):
+                    if record.offset >= self.offset:
+                        self._skip_to(record.offset)
+                        self._take(record.offset, record.key, record.value)
+                        self.offset = record.offset + 1
+                    yield
             self._skip_to(header.base_offset if header.is_control else header.next_offset)
             self.offset = max(self.offset, header.next_offset)
 

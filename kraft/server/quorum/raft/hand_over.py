@@ -94,5 +94,6 @@ class HandOver:
     def end(self) -> None:
         """End the hand-over in progress, if any."""
         transfer, self._transfer = self._transfer, None
-        for ended in () if transfer is None else transfer.waiting:
-            self._later(ended)
+        if transfer is not None:
+            for ended in transfer.waiting:
+                self._later(ended)

@@ -195,8 +195,9 @@ class TopicScan:
                         len((await known_topic(self._target, query.topic)).partitions),
                         self._now(),
                     )
-                    for partition in () if query.partitions else range(count, known):
-                        reader.read(partition, range(ENDLESS))
+                    if not query.partitions:
+                        for partition in range(count, known):
+                            reader.read(partition, range(ENDLESS))
                     count = max(count, known)
 
     async def _read_forward(self, reader: RangeReader) -> None:
