@@ -22,7 +22,6 @@ import msgspec
 import typer.main
 
 import kraft.admin.sql
-import kraft.django.testing
 import kraft.sync
 import kraft.testing
 from chaos.__main__ import app as chaos_app
@@ -40,10 +39,7 @@ from tests.sdk.api.reference_page import CONSTRUCTED
 RELEASED = Path(__file__).with_name("public_surface.json")
 """The list of the last release. Its entry `commit` names the commit on which it was renewed."""
 
-EXPORTS = {
-    each.__name__: each.__all__
-    for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql, kraft.django.testing)
-}
+EXPORTS = {each.__name__: each.__all__ for each in (kraft, kraft.sync, kraft.testing, kraft.admin.sql)}
 """A package offers the names in its `__all__`, and nothing else."""
 
 LOW_LEVEL_CLIENT = (
