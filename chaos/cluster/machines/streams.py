@@ -368,6 +368,13 @@ class StreamTransport(asyncio.Transport):
     def _lost(self) -> None:
         self._protocol.connection_lost(ConnectionResetError("the connection was reset"))
 
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._protocol
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        assert isinstance(protocol, asyncio.BufferedProtocol)
+        self._protocol = protocol
+
     def write(self, data: Any) -> None:
         self._end.send(bytes(data))
 
