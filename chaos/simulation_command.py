@@ -19,6 +19,7 @@ from chaos.cluster.plan import LENGTH, Plan
 from chaos.cluster.shrinking import shrink
 from chaos.cluster.simulation import ClusterResult
 from chaos.harness.options import OptionError, parse_seed
+from chaos.quorum.simulation import QuorumResult
 from chaos.simulation.layers import (
     LAYERS,
     LayerResult,
@@ -125,7 +126,7 @@ def _run_many(
         if outcome.problem is not None:
             failed += 1
             _print_result(console, layer, Plan(outcome.seed), outcome)
-        if coverage and isinstance(outcome, ClusterResult):
+        if coverage and isinstance(outcome, ClusterResult | QuorumResult):
             counts.append(_coverage_of(outcome))
     if counts:
         _print_coverage(console, counts)
@@ -135,9 +136,9 @@ def _run_many(
     return 1 if failed else 0
 
 
-def _coverage_of(outcome: ClusterResult) -> Counter[str]:
-    faults = Counter(f"fault {each.partition('#')[0]}" for each in outcome.faults)
-    return faults + Counter(dict(outcome.exercised))
+def _coverage_of(outcome: ClusterResult | QuorumResult) -> Counter[str]:
+    faults = outcome.faults if isinstance(outcome, ClusterResult) else ()
+    return Counter(f"fault {each.partition('#')[0]}" for each in faults) + Counter(dict(outcome.exercised))
 
 
 def _print_coverage(console: Console, counts: list[Counter[str]]) -> None:

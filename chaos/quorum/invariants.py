@@ -9,6 +9,7 @@ from struct import Struct
 
 import cbor2
 
+from chaos.quorum.hard_cases import HardCases
 from chaos.quorum.voter_invariants import InvariantError, VoterInvariants
 from kraft.server.quorum.driver import QuorumDriver
 from kraft.server.quorum.storage.journal import Journal
@@ -61,6 +62,7 @@ class QuorumInvariants:
         self._positions: dict[int, int] = {}
         self._leaders: dict[int, int] = {}
         self.voters = VoterInvariants()
+        self.hard_cases = HardCases()
         self._open: dict[int, TracedProposal] = {}
         self._rejected: set[int] = set()
         self._landed: set[int] = set()
@@ -213,6 +215,7 @@ class QuorumInvariants:
         if term is not None:
             self._check_counted_entries(node_id, driver, term)
         self.voters.after_event(node_id, term, applied)
+        self.hard_cases.after_event(node_id, driver)
 
     def _check_counted_entries(self, leader: int, driver: QuorumDriver, term: int) -> None:
         """Check that a leader counts only synced entries, on its own disk and matching on its followers."""

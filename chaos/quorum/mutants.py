@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from chaos.quorum.simulation import SEESAW
-from chaos.simulation.planting import Mutant, Replacement
+from chaos.simulation.planting import Edit, Mutant, Replacement
 from chaos.simulation.scenario import Scenario
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.raft import guard
@@ -85,6 +85,7 @@ MISTAKES = Scenario(rates={"mistake": True, "length": 0.5})
 DYNAMIC = {"dynamic": True, "seesaw": False, "mistake": False}
 CHANGES = Scenario({"voters": 3}, DYNAMIC | {"spares": 2, "change": 0.1, "recovery": False})
 LOST_DISKS = Scenario({"voters": 3}, DYNAMIC | {"lose_disk": 0.3, "recovery": False})
+SHORT_TERMS = {"short_terms": 0.0, "seesaw": False, "mistake": False, "recovery": False, "length": 0.5}
 RECOVERIES = Scenario({"voters": 3}, DYNAMIC | {"recovery": True, "length": 0.5})
 
 MUTANTS: Mapping[str, Mutant] = {
@@ -95,6 +96,21 @@ MUTANTS: Mapping[str, Mutant] = {
         "2: a reply of an earlier term counts in the current term",
         _without(is_current_reply=_always),
         Scenario({"voters": 5, "dead_after": 3.0, "latency": 0.005, "disk_delay": 0.001}, SEESAW),
+    ),
+    "earlier-leadership-counts": Mutant(
+        "2: a leader counts the acknowledgements of its earlier leadership",
+        (
+            Edit(
+                "kraft.server.quorum.raft.reception:Reception.forget_acknowledgements",
+                "self._acknowledged.clear()",
+                "pass",
+            ),
+        ),
+    ),
+    "old-term-commits": Mutant(
+        "a leader commits an earlier term's entry because a majority has it",
+        (Edit("pysyncobj.syncobj:SyncObj._onTick", "commitTerm != self.__raftCurrentTerm", "False"),),
+        Scenario({"voters": 3}, SHORT_TERMS),
     ),
     "reply-before-sync": Mutant(
         "3: votes and acknowledgements are sent before they are durable", _without(may_send=_always)

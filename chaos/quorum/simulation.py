@@ -4,6 +4,7 @@ Nodes crash, lose power, pause and restart. Connections break, stall in one or b
 Disks are slow or stall. Snapshots are taken every few records. Clients send proposals, some stale, to any
 node that considers itself leader. Finally all faults are healed and the quorum must make progress.
 Some histories then go on with an operator's mistake, after which the quorum must make progress again.
+Others go on with a series of short terms, which reaches the hard cases of Raft.
 
 In other histories the quorum becomes dynamic. Its voters then change, move, and lose their disks to rot or
 replacement during the faults. Some of these histories end with a recovery from one survivor.
@@ -21,6 +22,7 @@ from chaos.quorum.invariants import InvariantError, QuorumInvariants
 from chaos.quorum.lost_majority import LostMajority
 from chaos.quorum.mistakes import Mistakes
 from chaos.quorum.node import QuorumContext, SimulatedNode
+from chaos.quorum.short_terms import TERMS, ShortTerms
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.scenario import RANDOM, Scenario, override
@@ -40,6 +42,8 @@ SEESAW = {
     "propose": 0.02,
 }
 """The fault rates with which `QuorumHistory._seesaw` is the only fault."""
+SHORT_TERMS_SHARE = {3: 0.25, 4: 0.5, 5: 1.0, 6: 1.0, 7: 1.0}
+"""By the number of nodes. Only from five voters on can a follower acknowledge an entry that is then lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,8 @@ class QuorumFaultRates:
     """Fraction of proposals that are stale."""
     mistake: bool = False
     """Whether nodes are at last started with other voters, or beside empty nodes."""
+    short_terms: float = 0.0
+    """The history ends with `ShortTerms` if this is below the share for its number of nodes."""
     dynamic: bool = False
     """Whether the quorum becomes dynamic. The fields below count only then."""
     spares: int = 0
@@ -112,6 +118,7 @@ def draw_rates(rng: random.Random) -> QuorumFaultRates:
         lose_disk=every(0.2, 1.5, 0.3),
         move=every(0.5, 3.0, 0.7),
         recovery=rng.random() < 0.1,
+        short_terms=rng.random(),
     )
 
 
@@ -162,6 +169,8 @@ class QuorumResult(NamedTuple):
     snapshots_installed: int
     voter_changes: int = 0
     lost_disks: int = 0
+    exercised: tuple[tuple[str, int], ...] = ()
+    """The number of terms in which each of the `hard_cases` occurred."""
 
 
 class QuorumHistory:
@@ -193,6 +202,7 @@ class QuorumHistory:
             )
             for node_id in range(1, shape.voters + 1 + is_dynamic * rates.spares)
         ]
+        self._hard_cases = self.invariants.hard_cases
         self._changing = ChangingVoters(context, self.nodes, self._restart_later) if is_dynamic else None
 
     def run(self) -> None:
@@ -225,7 +235,7 @@ class QuorumHistory:
         self._converge()
         if changing is not None and rates.recovery and changing.is_dynamic():
             self._recover(changing)
-        if rates.mistake:
+        elif rates.mistake:
             self._clients_reach = set()
             self._run_for(CONVERGENCE_TIMEOUT / 2)  # the last faults end
             Mistakes(self._context, self.nodes, self._run_for).make()
@@ -233,6 +243,16 @@ class QuorumHistory:
             self._clients_reach = {node.node_id for node in self.nodes}
             self._chances.repeat(rates.propose, self._queue.time() + CONVERGENCE_TIMEOUT, self._propose)
             self._converge()
+        elif not rates.seesaw and rates.short_terms < SHORT_TERMS_SHARE.get(len(self.nodes), 0.0):
+            self._run_short_terms(end + CONVERGENCE_TIMEOUT)
+
+    def _run_short_terms(self, proposals_end: float) -> None:
+        until = self._queue.time() + 2 * TERMS + CONVERGENCE_TIMEOUT
+        self._queue.call_at(proposals_end, self._chances.repeat, self._rates.propose, until, self._propose)
+        change_voters = (lambda: None) if self._changing is None else self._changing.change
+        ShortTerms(self._context, self.nodes, self._run_until, change_voters).run()
+        self._heal()
+        self._converge()
 
     def _recover(self, changing: ChangingVoters) -> None:
         self._chances.repeat(self._rates.propose, self._queue.time() + 3 * CONVERGENCE_TIMEOUT, self._propose)
@@ -406,6 +426,7 @@ class QuorumHistory:
             sum(counter.snapshots_installed for counter in counters),
             0 if self._changing is None else self._changing.changes,
             0 if self._changing is None else self._changing.lost_disks,
+            tuple(sorted(self._hard_cases.counts.items())),
         )
 
 

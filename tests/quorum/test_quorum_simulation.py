@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from chaos.quorum.hard_cases import CASES
 from chaos.quorum.simulation import run_history
+from chaos.simulation.layers import find
+from tests.chaos.test_random_histories import COUNTS
 
 pytestmark = pytest.mark.cluster
 
@@ -45,6 +48,14 @@ def test_histories_meet_what_they_are_to_meet() -> None:
     assert sum(result.snapshots_installed for result in results) > 5
     assert sum(result.voter_changes for result in results) > 20
     assert sum(result.lost_disks for result in results) > 5
+    assert {case for result in results for case, _ in result.exercised} == set(CASES)
+
+
+@pytest.mark.simulation
+def test_the_seeds_of_ci_expose_acknowledgements_of_an_earlier_leadership() -> None:
+    """The mistake needs five voters, a process that leads twice, and a truncation in between."""
+    seeds = COUNTS["quorum"]
+    assert find("quorum", "earlier-leadership-counts", seeds.quick, seeds.ci, jobs=1) is not None
 
 
 @pytest.mark.simulation
