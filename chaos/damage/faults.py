@@ -241,7 +241,7 @@ class DamageFaults(AllFaults):
         is_noticed = kind == LOG and self._shape.scrub is not None
         self.copies.add(Harm(victim.node_id, key, None if is_noticed else victim.process))
         if harm == REMOVE and key is not None and victim.process is None and rng.random() < WHOLE_LOGS:
-            storage.remove_directory(directory_of(path))
+            storage.remove_for_good(directory_of(path))
             self._trace.note("harm", victim.node_id, harm, directory_of(path))
             self.exercised["remove a stopped broker's whole log"] += 1
         else:

@@ -50,7 +50,7 @@ def damage_file(storage: DamageableStorage, path: str, harm: str, rng: random.Ra
     starts = [start for start, _ in whole_batches(content)] if path.endswith(LOG) else []
     storage.damaged.append(path)
     if harm == REMOVE:
-        storage.remove(path)
+        storage.remove_for_good(path)
         return f"{harm} {path}"
     if harm == SHORTEN:
         size = rng.choice(starts or [0]) if rng.random() < 0.5 else rng.randrange(len(content))

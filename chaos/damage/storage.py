@@ -7,6 +7,7 @@ from copy import deepcopy
 from typing import Any, NamedTuple
 
 from chaos.simulation.disk import PowerLossStorage
+from chaos.simulation.unsynced_names import UnsyncedNames
 from chaos.simulation.virtual_time import Randomness
 from kafkawire.batches.header import headers
 from kafkawire.errors import KafkaError
@@ -21,6 +22,7 @@ class DiskImage(NamedTuple):
 
     files: dict[str, Any]
     directories: dict[str, set[str]]
+    names: UnsyncedNames
     appended: Appended
     damaged: list[str]
 
@@ -83,11 +85,11 @@ class DamageableStorage(PowerLossStorage):
 
     def image(self) -> DiskImage:
         """Take a snapshot."""
-        return deepcopy(DiskImage(self._files, self._directories, self.appended, self.damaged))
+        return deepcopy(DiskImage(self._files, self._directories, self._names, self.appended, self.damaged))
 
     def revert(self, image: DiskImage) -> None:
         """Return to a snapshot. No process may be running."""
         self.kill()
-        self._files, self._directories, self.appended, self.damaged = deepcopy(image)
+        self._files, self._directories, self._names, self.appended, self.damaged = deepcopy(image)
         self._inodes = max([self._inodes, *(each.number for each in self._files.values())])
         self._count_used()

@@ -257,7 +257,7 @@ class StoppedReplica(ScriptedCluster):
         for broker, harm, path, byte in (pair.first, pair.second):
             storage = storage_of(self._machines[broker])
             if harm == REMOVE:
-                storage.remove(path)
+                storage.remove_for_good(path)
             elif harm == SHORTEN:
                 storage.shorten(path, byte)
             else:

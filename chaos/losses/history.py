@@ -139,7 +139,7 @@ class LossHistory(ApplicationHistory):
         elif self._loss == LOST_STATE:
             for storage in map(storage_of, brokers):
                 for path in [each for each in storage.paths() if f"/{SHARE_GROUP_STATE}-" in each]:
-                    storage.remove(path)
+                    storage.remove_for_good(path)
         else:
             for machine in victims:
                 machine.replace_disk()

@@ -138,7 +138,7 @@ class ChangingVoters:
         if kind < 0.4 or not node.storage.exists(f"{DIRECTORY}/{MEMBER_FILE}"):
             node.replace_disk(keeps_voters=may_keep_voters)
         elif kind < 0.5:
-            node.storage.remove_directory(_JOURNAL)
+            node.storage.remove_for_good(_JOURNAL)
         else:
             self._flip_bit(node)
         self._restart_later(node)

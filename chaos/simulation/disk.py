@@ -11,28 +11,42 @@ from typing import Any
 
 from chaos.simulation.paused_jobs import PAUSABLE_SHARE, JobPauses, PausableJob
 from chaos.simulation.paused_jobs import PowerLossError as PowerLossError  # noqa: PLC0414
+from chaos.simulation.unsynced_names import UnsyncedNames
 from chaos.simulation.virtual_time import Randomness, Scheduler
 from kraft.server.quorum.storage.disk import DiskJob
-from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import StorageError
+from logstore.disk.memory import MemoryFile, MemoryStorage
+from logstore.disk.storage import File, StorageError
 
 Done = Callable[[StorageError | None], None]
 
 
 class PowerLossStorage(MemoryStorage):
-    """A MemoryStorage that can lose power after a given number of operations."""
+    """A MemoryStorage that can lose power after a given number of operations.
+
+    A power loss also undoes unsynced changes of names; see `unsynced_names`.
+    """
 
     def __init__(self, rng: Randomness) -> None:
         super().__init__(rng)
         self._operations_left: int | None = None
+        self._names = UnsyncedNames()
+        self._is_renaming = False
 
     def lose_power_after(self, operations: int) -> None:
         """Allow `operations` more operations, then raise PowerLossError."""
         self._operations_left = operations
 
     def crash(self) -> None:
-        self._operations_left = None
+        self._names.lose_power(self._draw_kept_names)
+        self._files, self._directories = self._names.files(), self._names.directories()
+        for inode in self._files.values():
+            inode.named = True
         super().crash()
+
+    def _draw_kept_names(self, changes: int) -> int:
+        """None, all or some of a directory's unsynced changes."""
+        kind = self._rng.randrange(3)
+        return self._rng.randrange(changes + 1) if kind == 2 else kind * changes
 
     def kill(self) -> None:
         self._operations_left = None
@@ -56,20 +70,72 @@ class PowerLossStorage(MemoryStorage):
         self._count()
         super().sync(path, inode)
 
+    def open(self, path: str, *, create: bool = False) -> MemoryFile:
+        is_new = path not in self._files
+        file = super().open(path, create=create)
+        if is_new:
+            self._names.created(path, self._files[path])
+        return file
+
+    def make_directory(self, directory: str) -> bool:
+        is_new = super().make_directory(directory)
+        if is_new:
+            self._names.created_directory(directory)
+        return is_new
+
     def rename(self, old: str, new: str) -> None:
+        if self._is_renaming:  # a directory moves in one step
+            super().rename(old, new)
+            return
         self._count()
-        left, self._operations_left = self._operations_left, None  # a directory moves in one step
+        self._is_renaming = True
         try:
             super().rename(old, new)
         finally:
-            self._operations_left = left
+            self._is_renaming = False
+        self._names.renamed(old, new)
 
     def remove(self, path: str) -> None:
         self._count()
+        if path in self._files and not self._is_renaming:
+            self._names.removed(path)
         super().remove(path)
 
+    def remove_directory(self, directory: str) -> None:
+        existed = directory in self._directories
+        super().remove_directory(directory)
+        if existed:
+            self._names.removed(directory)
+
+    def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
+        super().write_text_atomically(path, text, durable=durable)
+        if durable:
+            self.sync_directory(path.rpartition("/")[0])
+
+    def sync_directory(self, directory: str) -> None:
+        self._count()
+        if directory in self._directories:
+            self._names.sync(directory)
+
+    def sync_volume(self, directory: str) -> Callable[[File], bool] | None:
+        covers = super().sync_volume(directory)
+        self.settle_names(directory)
+        return covers
+
+    def settle_names(self, directory: str = "") -> None:
+        """Make all names in and below a directory durable, as the kernel does after a while."""
+        for path in self._directories:
+            if not directory or f"{path}/".startswith(f"{directory}/"):
+                self._names.sync(path)
+
+    def remove_for_good(self, path: str) -> None:
+        """Remove a file or directory from outside. No power loss brings it back."""
+        (self.remove_directory if path in self._directories else self.remove)(path)
+        if (parent := path.rpartition("/")[0]) in self._directories:
+            self._names.sync(parent)
+
     def _count(self) -> None:
-        if self._operations_left is not None:
+        if self._operations_left is not None and not self._is_renaming:
             self._operations_left -= 1
             if self._operations_left < 0:
                 raise PowerLossError
@@ -96,6 +162,7 @@ class PowerLossStorage(MemoryStorage):
             file.write_at(0, content)
             file.sync()
             file.close()
+        self.settle_names()
 
 
 @dataclass(slots=True)

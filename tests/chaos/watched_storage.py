@@ -5,7 +5,6 @@ from __future__ import annotations
 import traceback
 from typing import Any
 
-from chaos.cluster.machines.failing_disks import FailingStorage
 from chaos.simulation.disk import PowerLossStorage, SimulatedDisk
 from chaos.simulation.layers import LAYERS
 from chaos.simulation.scenario import Scenario
@@ -85,8 +84,7 @@ def syncs_while_serving(layer: str, seed: int, scenario: Scenario) -> list[str]:
         return note_and_sync
 
     MemoryStorage.sync = watched(MemoryStorage.sync)
-    for storage in (MemoryStorage, FailingStorage):
-        storage.sync_directory = watched(storage.sync_directory)
+    PowerLossStorage.sync_directory = watched(PowerLossStorage.sync_directory)
     assert LAYERS[layer].run(seed, scenario).problem is None
     return found
 

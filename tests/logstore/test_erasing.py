@@ -16,7 +16,8 @@ from logstore.disk.memory import MemoryStorage
 from logstore.erasure import Deadline
 from logstore.log import Log, Origin
 from logstore.steps import run
-from tests.rotten_logs import repair, verify_all
+from tests.power_losses import disk_with
+from tests.rotten_logs import DIRECTORY, repair, verify_all
 from tests.served_logs import take_step
 
 NOW_MS = 1_700_000_000_000
@@ -30,7 +31,7 @@ def value(offset):
 
 
 def opened(storage, checkpointed_start=0):
-    return Log.open(storage, "/data/t-0", CONFIG, now_ms=NOW_MS, log_start=checkpointed_start)
+    return Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, log_start=checkpointed_start)
 
 
 def append(log, epoch, **fields):
@@ -75,7 +76,7 @@ def on_disk(storage):
 @pytest.mark.parametrize("start", range(1, END))
 def test_only_the_records_below_the_start_go_even_with_a_power_loss_at_any_step(start):
     for steps in count():
-        storage = MemoryStorage(random.Random(steps))
+        storage = disk_with(DIRECTORY, steps)
         log = prepared(storage, start)
         before, erasing = state(log), log.erasure.erase(start, END)
         taken = len([take_step(log, step) for step in islice(erasing, steps)])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
@@ -15,10 +14,10 @@ from msgspec import structs
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, headers, read_header, records, stamp
 from logstore.config import LogConfig
-from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.steps import run
 from tests.example_counts import scaled
+from tests.power_losses import disk_with
 
 DIRECTORY = "/data/topic-0"
 START_MS = 1_700_000_000_000
@@ -48,7 +47,7 @@ class Stored:
 class LogModel(RuleBasedStateMachine):
     @initialize(seed=st.integers(0, 2**32))
     def begin(self, seed: int) -> None:
-        self.storage = MemoryStorage(random.Random(seed))
+        self.storage = disk_with(DIRECTORY, seed)
         self.log = Log.open(self.storage, DIRECTORY, CONFIG, now_ms=START_MS)
         self.batches: list[Stored] = []
         self.gone: list[Stored] = []  # deleted from the start, but still in producer state

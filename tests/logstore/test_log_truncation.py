@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 
 import pytest
@@ -14,6 +13,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
 from logstore.steps import run
+from tests.power_losses import disk_with
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -75,7 +75,7 @@ def test_a_truncation_removes_epochs(open_log: OpenLog, memory: MemoryStorage) -
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("grows", [False, True])
 def test_truncated_epochs_do_not_return_after_a_power_loss(seed: int, grows: bool) -> None:
-    memory = MemoryStorage(random.Random(seed))
+    memory = disk_with(DIRECTORY, seed)
     config = LogConfig(segment_bytes=250)
     log = Log.open(memory, DIRECTORY, config, now_ms=NOW_MS)
     append(log, 1)
@@ -245,7 +245,7 @@ def test_resetting_twice_to_the_same_offset(open_log: OpenLog, memory: MemorySto
 
 @pytest.mark.parametrize("seed", range(40))
 def test_unsynced_indexes_are_rebuilt_after_a_power_loss(seed: int) -> None:
-    storage = MemoryStorage(random.Random(seed))
+    storage = disk_with(DIRECTORY, seed)
     config = LogConfig(segment_bytes=400, index_interval_bytes=1)
     log = Log.open(storage, DIRECTORY, config, now_ms=NOW_MS)
     for step in range(4):

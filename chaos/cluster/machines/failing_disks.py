@@ -60,6 +60,7 @@ class FailingStorage(PowerLossStorage):
 
     def sync_directory(self, directory: str) -> None:
         self._check(directory)
+        super().sync_directory(directory)
 
     def open(self, path: str, *, create: bool = False) -> MemoryFile:
         if create and not self.exists(path):

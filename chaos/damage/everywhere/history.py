@@ -376,7 +376,7 @@ class EverywhereHistory(ScriptedCluster):
         self._count(f"{harm} in {target}")
         self.trace.note(name, broker, harm, path)
         if harm == REMOVE:
-            storage.remove(path)
+            storage.remove_for_good(path)
             return
         twin = path.replace(DIRECTORY, log_directory(TWIN, 0))
         sources = [twin] if harm == FOREIGN and storage.exists(twin) else files

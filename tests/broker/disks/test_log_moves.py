@@ -24,8 +24,8 @@ from tests.waiting import until
 KEPT = [1, 2, 3, 4]
 
 
-class JournallingStorage(FailingStorage):
-    """Renames a directory in one operation, as a real file system does."""
+class CrowdedStorage(FailingStorage):
+    """A disk on which a rename can fail for lack of space."""
 
     no_room_for: tuple[str, ...] = ()
     """The endings of the new names that need a block, on a disk that has none."""
@@ -35,15 +35,10 @@ class JournallingStorage(FailingStorage):
             raise StorageFullError(new, "No space left on device")
         super().rename(old, new)
 
-    def _rename_directory(self, old: str, new: str) -> None:
-        left, self._operations_left = self._operations_left, None
-        super()._rename_directory(old, new)
-        self._operations_left = left
-
 
 def filled(seed: int = 1, **configs: str) -> Machine:
     """The only replica of `t` lies in the first directory. Its two segments have the synced offsets KEPT."""
-    machine = Machine(JournallingStorage(random.Random(seed)))
+    machine = Machine(CrowdedStorage(random.Random(seed)))
     machine.create("t", FIRST, **configs)
     machine.write(5)
     machine.replica().log.request_start(1)

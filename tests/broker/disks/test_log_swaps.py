@@ -13,25 +13,19 @@ import pytest
 
 from chaos.cluster.machines.failing_disks import FailingStorage
 from chaos.simulation.disk import PowerLossError
-from kraft.server.broker.disks.log_names import parent_of
 from metadata.controller.commands.all_commands import DeleteTopics
 from tests.broker.disks.two_disks import FIRST, SECOND, Machine
 from tests.waiting import until
 
 
 class LateRenames(FailingStorage):
-    """A power loss undoes the unsynced renames of logs on one disk. Syncs in threads call `during_sync`."""
+    """A power loss undoes the unsynced names of one disk only. Syncs in threads call `during_sync`."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__(rng)
         self.during_sync: Callable[[], None] = lambda: None
         self.syncs_on_loop = 0
         self._loop = asyncio.get_running_loop()
-        self._unsynced: dict[str, list[tuple[str, str]]] = {FIRST: [], SECOND: []}
-
-    def _rename_directory(self, old: str, new: str) -> None:
-        super()._rename_directory(old, new)
-        self._unsynced[parent_of(new)].append((old, new))
 
     def sync(self, path, inode) -> None:
         self._let_loop_act()
@@ -39,9 +33,7 @@ class LateRenames(FailingStorage):
 
     def sync_directory(self, directory: str) -> None:
         self._let_loop_act()
-        self._count()
         super().sync_directory(directory)
-        self._unsynced.get(directory, []).clear()
 
     def _let_loop_act(self) -> None:
         async def act() -> None:
@@ -53,10 +45,11 @@ class LateRenames(FailingStorage):
             asyncio.run_coroutine_threadsafe(act(), self._loop).result()
 
     def lose_power(self, forgetful: str) -> None:
+        self.settle_names(FIRST if forgetful == SECOND else SECOND)
         self.crash()
-        for old, new in reversed(self._unsynced[forgetful]):
-            super()._rename_directory(new, old)
-        self._unsynced = {FIRST: [], SECOND: []}
+
+    def _draw_kept_names(self, changes: int) -> int:
+        return 0
 
 
 def moving(seed: int = 1) -> Machine:
@@ -131,6 +124,8 @@ async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str |
         if forgetful:
             storage.lose_power(forgetful)
         machine.start()
+        if forgetful and (torn_at := machine.replica().log.torn_at) is not None:
+            machine.replica().log.truncate_to(torn_at)  # as a leader does if no replica has the batch
         offsets = machine.offsets()
         assert offsets == list(range(1, max(promised[-1], offsets[-1] + 1))), operations
         assert not machine.replica().log.integrity.damaged

@@ -118,7 +118,7 @@ class Machine:
 
     def sync(self, name: str = "t") -> None:
         log = self.replica(name).log
-        for file in log.files_to_sync():
+        for file in self.directories.placement.take_unsynced_directories([log]) + log.files_to_sync():
             file.sync()
         log.synced_to(log.end_offset)
 

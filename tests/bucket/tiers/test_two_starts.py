@@ -9,7 +9,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from chaos.simulation.disk import PowerLossError, PowerLossStorage
+from chaos.simulation.disk import PowerLossError
 from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.memory import MemoryStorage
@@ -21,6 +21,7 @@ from logstore.rolling import roll
 from replication.tiers.limits import covered_end
 from tests.bucket.tiers.logs import START, TIERED, epochs_of, offload_to, uploaded
 from tests.logstore.recovery.test_absence import LATER_MS, LISTED, bases, sync
+from tests.power_losses import disk_with
 from tests.rotten_logs import DIRECTORY, NOW_MS, Replica, append, filled, repair, rot, verify_all
 
 
@@ -76,7 +77,7 @@ def test_a_missing_first_segment_is_damage_that_a_replica_repairs(lost):
 
 def after_each_power_loss(prepare, change):
     for operations in itertools.count():
-        replica, is_done = prepare(storage := PowerLossStorage(random.Random(operations))), False
+        replica, is_done = prepare(storage := disk_with(DIRECTORY, operations)), False
         storage.lose_power_after(operations)
         with contextlib.suppress(PowerLossError):
             change(replica.log)

@@ -39,6 +39,7 @@ from logstore.rolling import roll
 from logstore.steps import LogStep, LogSteps, run
 from tests.example_counts import stride
 from tests.long_appends import append_prepared
+from tests.power_losses import disk_with
 
 OpenLog = Callable[..., Log]
 DoAll = Callable[[Iterable[LogStep]], int]
@@ -720,7 +721,7 @@ def test_a_full_disk_leaves_the_log_as_it_was(
 
 
 def prepared(seed: int) -> tuple[PowerLossStorage, Log]:
-    storage = PowerLossStorage(random.Random(seed))
+    storage = disk_with(DIRECTORY, seed)
     log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS)
     put(log, (b"p", b"1"), producer_id=5, producer_epoch=0, base_sequence=0)
     put(log, (b"k0", b"t"), transactional=True, producer_id=9, producer_epoch=0, base_sequence=0)

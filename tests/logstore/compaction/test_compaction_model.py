@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import random
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -11,7 +10,7 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from chaos.simulation.disk import PowerLossError, PowerLossStorage
+from chaos.simulation.disk import PowerLossError
 from kafkawire.compression import Compression
 from kafkawire.kernels.key_map import ENTRY_BYTES
 from kafkawire.records import (
@@ -29,6 +28,7 @@ from logstore.config import LogConfig
 from logstore.log import Log, Origin
 from logstore.steps import LogSteps, run
 from tests.example_counts import scaled
+from tests.power_losses import disk_with
 
 DIRECTORY = "/data/topic-0"
 START_MS = 1_700_000_000_000
@@ -114,7 +114,7 @@ class Reader:
 class CompactionModel(RuleBasedStateMachine):
     @initialize(seed=st.integers(0, 2**32))
     def begin(self, seed: int) -> None:
-        self.storage = PowerLossStorage(random.Random(seed))
+        self.storage = disk_with(DIRECTORY, seed)
         self.log = Log.open(self.storage, DIRECTORY, CONFIG, now_ms=START_MS)
         self.written: list[Written] = []
         self.now = START_MS

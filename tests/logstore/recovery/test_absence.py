@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import random
 from collections.abc import Callable
 
 import pytest
 from msgspec.structs import replace
 
-from chaos.simulation.disk import PowerLossError, PowerLossStorage
+from chaos.simulation.disk import PowerLossError
 from kafkawire.errors import KafkaError
 from kafkawire.records import headers
 from logstore.checkpoints import LEADER_EPOCHS
@@ -21,6 +20,7 @@ from logstore.manifest import MANIFEST, ListedSegment, Listing, read_manifest
 from logstore.rolling import roll
 from logstore.steps import run
 from tests.example_counts import stride
+from tests.power_losses import disk_with
 from tests.rotten_logs import (
     COMPACTED,
     DIRECTORY,
@@ -227,7 +227,7 @@ def test_deleted_records_do_not_return_after_a_kill() -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_deleted_records_do_not_return_after_a_power_loss_of_a_log_that_syncs(seed: int) -> None:
-    (replica,) = filled(replace(LISTED, flush_messages=1), storage=PowerLossStorage(random.Random(seed)))
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=disk_with(DIRECTORY, seed))
     sync(replica.log)
     replica.log.request_start(7)
     replica.storage.crash()
@@ -239,7 +239,7 @@ def test_deleted_records_do_not_return_after_a_power_loss_of_a_log_that_syncs(se
     "change", [lambda log: roll(log._content), lambda log: log.compaction.adopt_purges(9)]
 )
 def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callable[[Log], None]) -> None:
-    (replica,) = filled(replace(LISTED, flush_messages=1), storage=PowerLossStorage(random.Random(seed)))
+    (replica,) = filled(replace(LISTED, flush_messages=1), storage=disk_with(DIRECTORY, seed))
     sync(replica.log)
     replica.log.request_start(7)
     change(replica.log)
@@ -305,7 +305,7 @@ def test_a_stop_at_any_operation_raises_no_alarm(
     do_all: DoAll, change: str, loses_power: bool, keeps_entries: bool
 ) -> None:
     for operations in itertools.count(step=stride()):
-        storage, is_done = PowerLossStorage(random.Random(operations)), False
+        storage, is_done = disk_with(DIRECTORY, operations), False
         (replica,) = filled(replace(BOTH, keeps_entries=keeps_entries), storage=storage)
         sync(replica.log)
         storage.lose_power_after(operations)
@@ -418,16 +418,20 @@ def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int) -> None:
+@pytest.mark.parametrize("keeps_names", [False, True])
+def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int, keeps_names: bool) -> None:
     """The power loss may take the first manifest and the epochs, and the checkpoint lags."""
-    (replica,) = filled(SMALL, storage=PowerLossStorage(random.Random(seed)))
+    (replica,) = filled(SMALL, storage=disk_with(DIRECTORY, seed))
     sync(replica.log)
     replica.log.apply_retention(LATER_MS, 15)
     replica.config = replica.log.config = LISTED
     replica.log.request_start(replica.log.start_offset + 1)
+    if keeps_names:
+        replica.storage.settle_names()
     replica.storage.crash()
     log = replica.open(recovery_point=replica.log.recovery_point)
-    assert (log.integrity.damaged, bases(log)) == ({}, bases(replica.log))
+    kept = bases(log) if keeps_names else [each for each in bases(log) if each >= 15]  # others may return
+    assert (log.integrity.damaged, kept) == ({}, bases(replica.log))
 
 
 def test_a_roll_lists_only_the_segment_that_it_closes(monkeypatch) -> None:

@@ -6,7 +6,6 @@ replicas would then drop committed records.
 
 from __future__ import annotations
 
-import random
 from typing import Any
 
 import pytest
@@ -14,10 +13,10 @@ from msgspec.structs import replace
 
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
-from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.segments.segment_files import SegmentFile
-from tests.rotten_logs import NOW_MS, DoAll, Replica, batches_of, filled, repair_all, verify_all
+from tests.power_losses import disk_with
+from tests.rotten_logs import DIRECTORY, NOW_MS, DoAll, Replica, batches_of, filled, repair_all, verify_all
 
 CONFIG = LogConfig(segment_bytes=1100, index_interval_bytes=250, checksums_epochs=True)
 either_format = pytest.mark.parametrize("keeps_entries", [False, True])
@@ -55,7 +54,7 @@ def numbered(offset: int, *, count: int = 1, epoch: int = 0) -> bytes:
 
 
 def copied(batches: list[bytes], policy: str = "delete", seed: int = 0) -> Replica:
-    replica = Replica(LogConfig(cleanup_policy=policy), MemoryStorage(random.Random(seed)))
+    replica = Replica(LogConfig(cleanup_policy=policy), disk_with(DIRECTORY, seed))
     replica.log.append_as_follower(b"".join(batches))
     replica.log.sync()
     return replica

@@ -6,7 +6,6 @@ A create, rename or unlink is durable only after a sync of its directory, not of
 from __future__ import annotations
 
 import contextlib
-import random
 
 import pytest
 
@@ -15,52 +14,15 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.log import Log
+from tests.power_losses import disk_with
 
 DIRECTORY = "data/t-0"
 NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(segment_bytes=400)
+each_seed = pytest.mark.parametrize("seed", range(6))
 
 
-class LateNames(PowerLossStorage):
-    """A power loss undoes all name changes since the last sync of their directory."""
-
-    def __init__(self) -> None:
-        super().__init__(random.Random(1))
-        self._durable = dict(self._files)
-        self.make_directory(DIRECTORY)
-
-    def sync_directory(self, directory: str) -> None:
-        self._count()
-        others = {path: inode for path, inode in self._durable.items() if _parent(path) != directory}
-        here = {path: inode for path, inode in self._files.items() if _parent(path) == directory}
-        self._durable = others | here
-
-    def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
-        super().write_text_atomically(path, text, durable=durable)
-        if durable:
-            self.sync_directory(_parent(path))
-
-    def crash(self) -> None:
-        for inode in set(self._durable.values()) - set(self._files.values()):
-            inode.crash(self._rng)
-        super().crash()
-        self._files = dict(self._durable)
-        for directory in self._directories:
-            self._directories[directory] = {
-                path.rpartition("/")[2]
-                for path in (*self._files, *self._directories)
-                if path and _parent(path) == directory
-            }
-        for inode in self._files.values():
-            inode.named = True
-        self._count_used()
-
-
-def _parent(path: str) -> str:
-    return path.rpartition("/")[0]
-
-
-def open_log(storage: LateNames, *, recovery_point: int = 0, clean: bool = False) -> Log:
+def open_log(storage: PowerLossStorage, *, recovery_point: int = 0, clean: bool = False) -> Log:
     return Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS, recovery_point=recovery_point, clean=clean)
 
 
@@ -86,12 +48,12 @@ def offsets(log: Log) -> list[int]:
     return found
 
 
-def lose_power_in_a_truncation(operations: int) -> tuple[Log, bool]:
+def lose_power_in_a_truncation(operations: int, seed: int) -> tuple[Log, bool]:
     """Truncate a multi-segment log into its first segment, losing power after the given operations.
 
     Returns the recovered log and whether the truncation finished.
     """
-    storage = LateNames()
+    storage = disk_with(DIRECTORY, seed)
     log = open_log(storage)
     append(log, 1, 14)
     sync(log)
@@ -107,9 +69,10 @@ def lose_power_in_a_truncation(operations: int) -> tuple[Log, bool]:
     return open_log(storage, recovery_point=synced), has_finished
 
 
-def test_a_truncation_over_several_segments_leaves_no_hole() -> None:
+@each_seed
+def test_a_truncation_over_several_segments_leaves_no_hole(seed: int) -> None:
     for operations in range(100):
-        log, has_finished = lose_power_in_a_truncation(operations)
+        log, has_finished = lose_power_in_a_truncation(operations, seed)
         assert offsets(log) == list(range(log.end_offset))
         if has_finished:
             assert log.end_offset == 1
@@ -118,9 +81,12 @@ def test_a_truncation_over_several_segments_leaves_no_hole() -> None:
 
 
 @pytest.mark.parametrize("keeps_names", [False, True])
-def test_a_power_loss_in_a_truncation_behind_a_corrupt_batch_hides_no_offset(keeps_names: bool) -> None:
+@each_seed
+def test_a_power_loss_in_a_truncation_behind_a_corrupt_batch_hides_no_offset(
+    keeps_names: bool, seed: int
+) -> None:
     for operations in range(100):
-        storage = LateNames()
+        storage = disk_with(DIRECTORY, seed)
         log = Log.open(storage, DIRECTORY, LogConfig(segment_bytes=700), now_ms=NOW_MS)
         append(log, 1, 14)
         found = log.read(2, 1, up_to=3)
@@ -132,7 +98,7 @@ def test_a_power_loss_in_a_truncation_behind_a_corrupt_batch_hides_no_offset(kee
             log.truncate_to(3)
             has_finished = True
         if keeps_names:
-            storage._durable = dict(storage._files)
+            storage.settle_names()
         storage.crash()
         log = open_log(storage, recovery_point=3 if has_finished else 14)
         assert log.end_offset >= 3
@@ -145,8 +111,9 @@ def test_a_power_loss_in_a_truncation_behind_a_corrupt_batch_hides_no_offset(kee
     pytest.fail("the truncation never finished")
 
 
-def test_a_clean_stop_keeps_the_epochs() -> None:
-    storage = LateNames()
+@each_seed
+def test_a_clean_stop_keeps_the_epochs(seed: int) -> None:
+    storage = disk_with(DIRECTORY, seed)
     log = open_log(storage)
     append(log, 1)
     sync(log)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import random
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +12,7 @@ from kafkawire.records import headers, records
 from logstore.config import LogConfig
 from logstore.log import Log
 from tests.example_counts import stride
+from tests.power_losses import disk_with
 from tests.rotten_logs import (
     COMPACTED,
     COUNT,
@@ -48,7 +48,7 @@ def prepared(
 
     `cleaned` names the replicas that are compacted first.
     """
-    storage = PowerLossStorage(random.Random(seed))
+    storage = disk_with(DIRECTORY, seed)
     rotten, healthy = filled(config, config, storage=storage)
     if "rotten" in cleaned:
         clean_all(rotten, do_all)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import random
 
 import pytest
 
@@ -11,10 +10,10 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch
 from logstore.config import LogConfig
 from logstore.disk.files import write_whole
-from logstore.disk.memory import MemoryStorage
 from logstore.log import Origin
 from logstore.steps import LogSteps, guarded, run
 from tests.counted_calls import calls_of
+from tests.power_losses import disk_with
 from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, clean_all, repair, rot, verify_all
 
 MAGIC_BIT = 8 * 16
@@ -23,7 +22,7 @@ MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
 
 def written(history: str, segment_bytes: int = 100, seed: int = 3) -> Replica:
     """A log with a batch for each letter: t(ransactional), p(lain), C(ommit), A(bort). `|` is a restart."""
-    replica = Replica(LogConfig(segment_bytes=segment_bytes), MemoryStorage(random.Random(seed)))
+    replica = Replica(LogConfig(segment_bytes=segment_bytes), disk_with(DIRECTORY, seed))
     append(replica, history)
     return replica
 

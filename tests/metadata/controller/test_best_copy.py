@@ -88,6 +88,17 @@ def test_the_longest_of_several_prefixes_wins_whatever_the_ranks(records, length
     assert logs[leader].end_offset == max(each.end_offset for each in logs.values())
 
 
+def test_a_report_of_an_earlier_leader_epoch_does_not_count(cluster):
+    """Broker 2 has copied further records since its delayed heartbeat."""
+    all_die(cluster, 1)
+    start(cluster, 1, 2, 3)
+    topic_id, epoch = cluster.image.topics.by_name["t"].topic_id, cluster.partition().leader_epoch
+    delayed = log_of("0")._replace(topic_id=topic_id, leader_epoch=epoch - 1)
+    cluster.ask(BrokerHeartbeat(2, cluster.epochs[2], cluster.image.offset, log_ends=(delayed,)))
+    assert [report(cluster, 1, "00"), report(cluster, 3, "00")] == [NO_LEADER, NO_LEADER]
+    assert report(cluster, 2, "00011") == 2
+
+
 @pytest.mark.parametrize(("intact", "leader"), [("0000", 2), ("0", 3)])
 def test_a_shortened_log_waits_for_an_intact_log_and_beats_only_a_shorter_one(cluster, intact, leader):
     all_die(cluster, 1)
