@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import random
-from collections.abc import Iterator
 
-from chaos.simulation.disk import PowerLossError, PowerLossStorage
+import pytest
+
+from chaos.simulation.disk import PowerLossStorage
 
 
 def disk_with(directory: str, seed: int = 1) -> PowerLossStorage:
@@ -17,10 +17,30 @@ def disk_with(directory: str, seed: int = 1) -> PowerLossStorage:
     return storage
 
 
-@contextlib.contextmanager
-def power_lost_after(storage: PowerLossStorage, operations: int) -> Iterator[None]:
-    """Cut the power after so many operations of the block, or else at its end."""
-    storage.lose_power_after(operations)
-    with contextlib.suppress(PowerLossError):
-        yield
+class NoLuck(random.Random):
+    """Lets a power loss take everything that is not synced."""
+
+    def randrange(self, *_: object, **__: object) -> int:
+        return 0
+
+
+def unlucky_disk(directory: str) -> PowerLossStorage:
+    """As `disk_with`. A power loss keeps no unsynced byte or name."""
+    storage = disk_with(directory)
+    take_luck(storage)
+    return storage
+
+
+def take_luck(storage: PowerLossStorage) -> None:
+    """Let each later power loss take everything that is not synced."""
+    storage._rng = NoLuck()
+
+
+def lose_power(storage: PowerLossStorage, *, keeps_names: bool = False) -> None:
+    """With `keeps_names`, all names have reached the disk before the bytes of their files."""
+    if keeps_names:
+        storage.settle_names()
     storage.crash()
+
+
+either_order = pytest.mark.parametrize("keeps_names", [False, True], ids=["names lost", "names kept"])

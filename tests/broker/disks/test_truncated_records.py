@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from uuid import UUID
 
 import pytest
@@ -20,6 +19,7 @@ from logstore.steps import run
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.power_losses import unlucky_disk
 
 ROOT, TOPIC_ID = "data", UUID(int=7)
 BATCH = build_batch([(0, None, bytes(400))])
@@ -27,10 +27,7 @@ BATCH = build_batch([(0, None, bytes(400))])
 
 @pytest.fixture
 def storage() -> MemoryStorage:
-    made = MemoryStorage(random.Random(1))
-    made.make_directory(ROOT)
-    made.sync_directory("")
-    return made
+    return unlucky_disk(ROOT)
 
 
 def with_ten_committed(storage: MemoryStorage) -> LocalReplica:
