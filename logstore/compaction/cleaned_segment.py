@@ -140,6 +140,8 @@ class CleanedSegment:
         entries = () if self._entries is None else (self._entries.path,)
         for path in (*indexes, aborted, *entries):
             sync_file(self._storage, path)
+        # No power loss needs this sync: a power loss keeps a prefix of a directory's changes, so the swap's
+        # renames imply these names. The sync is for file systems that keep no such order.
         self._storage.sync_directory(self._directory)
 
     def close(self) -> None:

@@ -92,6 +92,7 @@ class LogBuilder:
         self._log.producers.forget_replicated(self._log.end_offset)
         self._unsynced += position
         if self._unsynced >= SYNCED_BYTES:
+            # No power loss needs this sync: it only bounds the dirty pages, and `finish` syncs the log.
             self._sync()
 
     def skip(self, span: Span) -> None:

@@ -371,6 +371,7 @@ class SegmentFile:
 
     def sync(self) -> None:
         held = self.descriptor()
+        # No power loss needs this sync: it completes `File`. A log syncs its segments through `FileSync`.
         held.file.sync()
 
     def for_write_back(self) -> FileSync:

@@ -403,4 +403,41 @@ BUGS = {
         "coordinator/group/test_consumer_groups.py",
         "test_a_member_commits_under_its_last_epoch_the_partitions_it_owned_then",
     ),
+    # An election counts an outdated report.
+    "earlier-epoch-report-counts": PlantedEdit(
+        "metadata.controller.partitions.best_copy:BestCopies._logs",
+        " and log.end.leader_epoch == partition.leader_epoch",
+        "",
+        "metadata/controller/test_best_copy.py",
+        "test_a_report_of_an_earlier_leader_epoch_does_not_count",
+    ),
+    # A sync is missing. `tests.syncs.sweep` removes all others.
+    "swap-unsynced": PlantedEdit(
+        "logstore.compaction.compaction:_Cleaning.steps",
+        "yield from content.sync_names()",
+        "pass",
+        "syncs/test_logs.py",
+        "test_the_records_that_a_cleaning_has_removed_do_not_return[names lost]",
+    ),
+    "finished-swap-unsynced": PlantedEdit(
+        "logstore.compaction.swap:finish_swap",
+        "storage.sync_directory(directory)",
+        "pass",
+        "syncs/test_logs.py",
+        "test_a_swap_that_a_start_has_finished_stays",
+    ),
+    "emptied-epochs-unsynced": PlantedEdit(
+        "logstore.truncation:_syncing_empty_log",
+        'yield FileSync(content.storage, f"{content.directory}/{LEADER_EPOCHS}")',
+        "pass",
+        "syncs/test_logs.py",
+        "test_an_emptied_log_has_no_records_and_no_epochs[names kept]",
+    ),
+    "emptied-log-unsynced": PlantedEdit(
+        "logstore.truncation:_syncing_empty_log",
+        "yield DirectoryNames(content.storage, content.directory)",
+        "pass",
+        "syncs/test_logs.py",
+        "test_an_emptied_log_has_no_records_and_no_epochs[names lost]",
+    ),
 }

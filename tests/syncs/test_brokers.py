@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster
+from chaos.cluster import scenarios
+from chaos.cluster.clients.workers import TaskWriter, Worker
 from chaos.cluster.machines.nodes import LOG_DIR
+from chaos.cluster.plan import Plan
+from chaos.cluster.simulation import ClusterHistory
+from chaos.simulation.batches import stored_batches
 from chaos.simulation.planting import replaced
 from kraft.server.broker.disks import log_syncs
 from kraft.server.broker.disks.closed_logs import read_closed_logs
@@ -47,9 +52,11 @@ def offsets_after_start(cluster):
 
 @forked
 def test_acknowledged_records_of_a_flushed_topic():
-    cluster = with_two_records(NO_ROUND, {"flush.messages": "1"})
+    cluster = with_two_records(NO_ROUND, {"flush.messages": "1", "segment.ms": "1000"})
+    cluster.world.run_for(2.0)
+    write(cluster, "people", (None, b"in a new segment"))
     assert lose_power(cluster).read_text(f"{LOG_DIR}/people-0/{PARTITION_METADATA}")
-    assert offsets_after_start(cluster) == (0, 2)
+    assert offsets_after_start(cluster) == (0, 3)
 
 
 @forked
@@ -66,7 +73,7 @@ def test_the_periodic_round(logs_for_volume_sync):
     with replaced([(log_syncs, "LOGS_FOR_VOLUME_SYNC", logs_for_volume_sync)]):
         cluster = with_two_records(NO_ROUND | {ROUND: "1000"})
         cluster.world.run_for(2.5)
-    assert read_offsets(lose_power(cluster), LOG_DIR, RECOVERY_POINTS)["people", 0] == 2
+    assert (read_offsets(lose_power(cluster), LOG_DIR, RECOVERY_POINTS) or {}).get(("people", 0)) == 2
     assert offsets_after_start(cluster) == (0, 2)
 
 
@@ -97,3 +104,30 @@ def test_a_restored_log():
     cluster.world.until("the log is not opened", lambda: logs(cluster))
     lose_power(cluster)
     assert offsets_after_start(cluster) == (0, 2)
+
+
+@forked
+def test_the_snapshots_that_replace_the_pruned_state_of_a_queue():
+    history = ClusterHistory(Plan(0, scenario=scenarios.QUEUES))
+    for machine in history._machines.values():
+        machine.start()
+    history._await("the cluster does not come up", 30.0, history._serves)
+    history._create_queue()
+    TaskWriter(history._context, 0).start()
+    Worker(history._context, 1).start()
+
+    def pruning():
+        return [
+            (machine, replica.log)
+            for machine in history._machines.values()
+            if machine.process.broker is not None
+            for replica in machine.process.broker._base.replicas
+            if replica.topic == "__share_group_state" and replica.log.requested_start
+        ]
+
+    history._await("no state is pruned", 30.0, pruning)
+    (machine, log), *_ = pruning()
+    take_luck(machine.storage)
+    machine.crash(power_lost=True)
+    kept = [each.base_offset for each in stored_batches(machine.storage, log.directory)]
+    assert log.requested_start in kept

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable
 from uuid import UUID
 
 import pytest
 
 from chaos.cluster.machines.failing_disks import FailingStorage
+from chaos.simulation.disk import PowerLossError
 from kraft.server.broker.disks.shortened_logs import ShortenedLogs
-from logstore.checkpoints import RECOVERY_POINTS, read_offsets
+from logstore.checkpoints import LOG_STARTS, RECOVERY_POINTS, read_offsets
 from metadata.controller.commands.all_commands import DeleteTopics
 from tests.broker.disks.two_disks import FIRST, SECOND, Machine
 from tests.power_losses import NoLuck, either_order, lose_power
+from tests.served_logs import serve
 
 
 def with_five_records() -> Machine:
@@ -23,6 +26,22 @@ def with_five_records() -> Machine:
     machine.sync()
     machine.directories.checkpoints.write_recovery_points(machine.replicas)
     return machine
+
+
+def stop() -> None:
+    raise PowerLossError
+
+
+def after_rename(machine: Machine, ending: str, act: Callable[[], object]) -> None:
+    """Act whenever a directory has got a name with this ending."""
+    rename = machine.storage.rename
+
+    def rename_and_act(old: str, new: str) -> None:
+        rename(old, new)
+        if new.endswith(ending):
+            act()
+
+    machine.storage.rename = rename_and_act
 
 
 def recovery_point(machine: Machine) -> int:
@@ -70,6 +89,39 @@ async def test_a_moved_log() -> None:
     assert machine.offsets() == [1, 2, 3, 4]
 
 
+async def test_a_stray_copy_is_complete_when_the_old_log_goes() -> None:
+    """Only the old log's removal reaches its disk."""
+    machine = with_five_records()
+    after_rename(machine, "-delete", stop)
+    machine.moves.request(machine.replica(), SECOND)
+    with pytest.raises(PowerLossError):
+        await machine.finish_moves()
+    machine.storage.settle_names(FIRST)
+    lose_power(machine.storage)
+    (stray,) = (name for name in machine.storage.list(SECOND) if name.startswith("t-"))
+    assert read_offsets(machine.storage, f"{SECOND}/{stray}", LOG_STARTS) == {("t", 0): 1}
+    machine.start()
+    assert machine.offsets() == [1, 2, 3, 4]
+
+
+async def test_a_moved_log_has_its_name_while_its_own_changes_still_wait() -> None:
+    machine = with_five_records()
+    after_rename(machine, "/t-0", lambda: serve(machine.replica().log))
+    machine.moves.request(machine.replica(), SECOND)
+    await machine.finish_moves()
+    lose_power(machine.storage)
+    assert machine.logs(SECOND) == ["t-0"]
+
+
+async def test_the_copy_of_a_cancelled_move_does_not_return_as_a_stray_log() -> None:
+    machine = with_five_records()
+    after_rename(machine, "-stray", lambda: machine.moves.request(machine.replica(), FIRST))
+    machine.moves.request(machine.replica(), SECOND)
+    await machine.finish_moves()
+    lose_power(machine.storage)
+    assert not [name for name in machine.storage.list(SECOND) if name.endswith("-stray")]
+
+
 async def test_the_loser_of_two_copies_does_not_return() -> None:
     """The winner's mark `moved-in` goes, so a later start could not choose again."""
     machine = with_five_records()
@@ -83,7 +135,7 @@ async def test_the_loser_of_two_copies_does_not_return() -> None:
 
 
 @pytest.mark.parametrize("failing", [FIRST, SECOND])
-async def test_the_remains_of_a_failed_swap_do_not_return_beside_a_new_log(failing: str) -> None:
+async def test_the_remains_of_a_failed_swap_do_not_return_in_place_of_a_new_log(failing: str) -> None:
     for operations in itertools.count():
         machine = with_five_records()
         machine.moves.request(machine.replica(), SECOND)
@@ -96,6 +148,6 @@ async def test_the_remains_of_a_failed_swap_do_not_return_beside_a_new_log(faili
         machine.cluster.ask(DeleteTopics(("t",)))
         machine.settle()
         machine.create("t", FIRST)
-        old = machine.storage.contents(f"{machine.home()}/t-0").keys()
         lose_power(machine.storage)
-        assert machine.storage.contents(f"{machine.home()}/t-0").keys() <= old, operations
+        files = machine.storage.contents(f"{machine.home()}/t-0")
+        assert not any(data for path, data in files.items() if path.endswith(".log")), operations

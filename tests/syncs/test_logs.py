@@ -14,12 +14,28 @@ from chaos.simulation.disk import PowerLossError
 from kafkawire.records import build_batch
 from logstore.checkpoints import LEADER_EPOCHS, read_epochs
 from logstore.config import LogConfig
-from logstore.disk.files import CLEANED, ENTRIES, LOG, OFFSET_INDEX, SWAP, TIME_INDEX, path_of, read_whole
+from logstore.disk.files import (
+    CLEANED,
+    ENTRIES,
+    LOG,
+    OFFSET_INDEX,
+    PRODUCER_SNAPSHOT,
+    SWAP,
+    TIME_INDEX,
+    path_of,
+    read_whole,
+)
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
-from logstore.manifest import MANIFEST
+from logstore.manifest import MANIFEST, read_manifest
 from logstore.moving import LogCopy
+from logstore.producers.producers import ProducerState, RememberedBatch
+from logstore.producers.snapshots import encode_snapshot
+from logstore.remote.building import LogBuilder
+from logstore.remote.remote_log import RemoteLog
 from logstore.steps import run
+from tests.bucket.tiers.logs import TIERED, epochs_of
+from tests.bucket.tiers.test_two_starts import begin_behind_open_transaction, with_open_transaction
 from tests.power_losses import either_order, lose_power, unlucky_disk
 from tests.rotten_logs import (
     DIRECTORY,
@@ -37,6 +53,7 @@ from tests.syncs.real_disk import RealDisk
 
 COMPACTED = replace(WITH_ENTRIES, cleanup_policy="compact")
 FLUSHED = replace(WITH_ENTRIES, flush_messages=1)
+ONE_SEGMENT = replace(WITH_ENTRIES, segment_bytes=1 << 20)
 END = 26
 
 
@@ -74,7 +91,7 @@ def test_a_sync_covers_all_that_a_start_would_have_to_rebuild(keeps_names: bool)
 
 
 def test_a_clean_stop_leaves_the_indexes_and_epochs_that_the_next_start_trusts() -> None:
-    replica, suffixes = synced(), (OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, ".txnindex")
+    replica, suffixes = synced(ONE_SEGMENT), (OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, ".txnindex")
     replica.log.assign_epoch(7)
     replica.log.close()
     before = files_of(replica, *suffixes)
@@ -111,9 +128,10 @@ def test_the_records_that_a_cleaning_has_removed_do_not_return(keeps_names: bool
     replica = synced(replace(COMPACTED, segment_bytes=2000))
     dirty = batches_of(replica.log)
     clean(replica.log)
-    cleaned = batches_of(replica.log)
-    log = after_power_loss(replica, keeps_names)
-    assert batches_of(log) == cleaned != dirty
+    cleaned, entries = batches_of(replica.log), files_of(replica, ENTRIES)
+    lose_power(replica.storage, keeps_names=keeps_names)
+    assert files_of(replica, ENTRIES) == entries
+    assert batches_of(replica.open(recovery_point=END)) == cleaned != dirty
 
 
 def test_a_swap_that_a_start_has_finished_stays() -> None:
@@ -163,7 +181,9 @@ def test_a_follower_remembers_the_purges_of_its_leader() -> None:
 
 
 @either_order
-@pytest.mark.parametrize("config", [WITH_ENTRIES, FLUSHED], ids=["unflushed", "flushed"])
+@pytest.mark.parametrize(
+    "config", [WITH_ENTRIES, FLUSHED, ONE_SEGMENT], ids=["plain", "flushed", "one segment"]
+)
 def test_truncated_records_do_not_return(config: LogConfig, keeps_names: bool) -> None:
     replica = synced(config)
     replica.log.truncate_to(7)
@@ -234,7 +254,54 @@ def test_the_truncation_of_a_segment_that_kafka_shares(disk: RealDisk, tmp_path:
         assert log.end_offset == 3
 
 
+# Buckets.
+
+
+def test_the_only_copy_of_the_producers_of_offloaded_segments() -> None:
+    replica = with_open_transaction(unlucky_disk(DIRECTORY))
+    log = replica.log
+    due = log.close_due_segments(28, NOW_MS + 1000, urgently=False)
+    log.sync()
+    replica.storage.remove_for_good(path_of(DIRECTORY, 28, PRODUCER_SNAPSHOT))
+    log.remote = RemoteLog(log.start_offset, log.end_offset, epochs=epochs_of(log))
+    log.offload(due, 28, 100)
+    log = after_power_loss(replica, keeps_names=True)
+    assert (log.local_start_offset, log.last_stable_offset(28)) == (28, 26)
+
+
+def test_a_log_that_begins_at_the_remote_end_keeps_its_start() -> None:
+    replica = Replica(TIERED, unlucky_disk(DIRECTORY))
+    begin_behind_open_transaction(replica.log)
+    lose_power(replica.storage, keeps_names=True)
+    assert read_manifest(replica.storage, DIRECTORY) == replica.log._content.requested_listing()
+
+
+def test_a_log_without_a_manifest_stays_at_the_remote_end() -> None:
+    replica = Replica(replace(TIERED, keeps_manifest=False), unlucky_disk(DIRECTORY))
+    begin_behind_open_transaction(replica.log)
+    assert after_power_loss(replica).last_stable_offset(28) == 26
+
+
+def test_a_restored_log_keeps_the_producers_from_before_its_start() -> None:
+    storage, old = unlucky_disk(DIRECTORY), ProducerState(9, 3)
+    old.active_ms = NOW_MS
+    old.batches.append(RememberedBatch(41, 5, 0, NOW_MS))
+    builder = LogBuilder(storage, DIRECTORY, WITH_ENTRIES, RemoteLog(10, 10), NOW_MS)
+    builder.begin(encode_snapshot([old]))
+    lose_power(storage, keeps_names=True)
+    assert Replica(WITH_ENTRIES, storage).log.producers.get(9) is not None
+
+
 # Moves.
+
+
+def test_a_deletion_in_a_moved_log_makes_the_new_name_durable() -> None:
+    replica, moved = synced(FLUSHED), "/data/moved"
+    replica.storage.rename(DIRECTORY, moved)
+    replica.log.relocate(moved, moved)
+    replica.log.request_start(7)
+    lose_power(replica.storage)
+    assert Log.open(replica.storage, moved, FLUSHED, now_ms=NOW_MS).start_offset == 7
 
 
 def test_a_round_of_a_move_is_durable() -> None:

@@ -34,7 +34,7 @@ def everywhere(_directory: Path) -> bool:
 
 @either_order
 def test_a_replaced_text(disk: RealDisk, tmp_path: Path, keeps_names: bool) -> None:
-    open_storage(None).write_text_atomically(f"{tmp_path}/file", "text")
+    open_storage(lambda *_: False).write_text_atomically(f"{tmp_path}/file", "text")
     disk.lose_power(lambda _: keeps_names)
     assert (tmp_path / "file").read_text() == "text"
 

@@ -141,6 +141,7 @@ def _write_broker_files(takeover: Takeover, directory: KafkaDirectory, draft: Pa
     (draft / CLUSTER_PROPERTIES).write_text(f"metadata.id={takeover.image.metadata_id}\n", "ascii")
     offsets = {(log.topic, log.partition): _offsets_of(log, directory) for log in directory.logs}
     for name in (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS):
+        # No power loss needs this sync: the whole draft is synced before it counts.
         write_offsets(storage, str(draft), name, {key: each[name] for key, each in offsets.items()})
     if directory.is_clean:
         broker = takeover.image.brokers.get(takeover.config.node_id)

@@ -64,6 +64,16 @@ def test_the_copies_survive_a_power_loss_and_never_pass_for_the_log(storage: Mem
     assert (log.size, len(kept_offsets(storage))) == (0, 2)
 
 
+def test_the_batches_that_a_recovery_cuts_survive_a_power_loss(storage: MemoryStorage) -> None:
+    log = with_ten_committed(storage).log
+    storage.sync_volume(ROOT)
+    storage.kill()
+    storage.flip_bit(f"{log.directory}/{6:020}.log", 8 * 100)
+    LogDirectories(storage, [ROOT], SystemClock()).open("orders", TOPIC_ID, 0, LogConfig())
+    storage.crash()
+    assert kept_offsets(storage) == [[7, 8, 9]]
+
+
 def test_a_full_disk_takes_no_copy_and_still_truncates(storage: MemoryStorage) -> None:
     replica = with_ten_committed(storage)
     storage.capacity = 10 * len(BATCH)

@@ -257,6 +257,7 @@ class LogCleaner(Part):
         log = partition.log
         size, before, began = log.size, log.compaction.cleaned_to, self._clock.monotonic()
         try:
+            # No power loss needs this sync: a cleaning ends at the recovery point, which it only raises.
             await self._sync((partition,))
             await self._compact(partition)
         except (CleaningAborted, FileNotFoundError):

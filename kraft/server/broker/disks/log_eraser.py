@@ -164,6 +164,7 @@ class LogEraser(Part):
         The swap rewrites the manifest, which a power loss may then destroy. Without the checkpoint, the log
         would start before the erased records again.
         """
+        # No power loss needs this sync: without it, `erase` would wait for the periodic sync.
         await self._durability.syncs.sync((replica,))
         await self._durability.write_checkpoints()
         is_here = self._base.replicas.by_key(replica.key) is replica

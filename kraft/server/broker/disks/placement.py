@@ -83,5 +83,6 @@ class _NewDirectory(FileSync):
     def steps(self) -> Iterator[None]:
         """See `FileSync`. Nothing happens if the directory was deleted meanwhile."""
         yield from super().steps()
+        # No power loss needs this sync: the log's first sync, which follows in the same job, repeats it.
         self._storage.sync_directory(self._directory)
         self._storage.sync_directory(self._directory.rpartition("/")[0])

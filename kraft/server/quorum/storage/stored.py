@@ -131,6 +131,7 @@ class QuorumStore:
                     # The truncation must be durable first, or a power loss could mix old and new entries.
                     self._mark.lower(index - 1)
                     self._log.truncate_to(index)
+                    # No power loss needs this sync: the log syncs its truncation too.
                     self._sync()
                 case Reset(entries):
                     self._reset(entries)

@@ -27,6 +27,7 @@ async def offload_segments(access: BucketAccess, syncs: LogSyncs) -> None:
         found: DueSegments | None = await when_at_hand(partial(_choose, access, replica))
         if found is not None:
             due[replica] = found
+    # No power loss needs this sync: an offload ends at the recovery point, which the sync only raises.
     await syncs.sync(due)
     for replica, segments in due.items():
         if removed := await remove_segments(replica, partial(_offload_some, access, replica, segments)):
