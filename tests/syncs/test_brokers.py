@@ -52,19 +52,19 @@ def offsets_after_start(cluster):
 
 @forked
 def test_acknowledged_records_of_a_flushed_topic():
-    cluster = with_two_records(NO_ROUND, {"flush.messages": "1", "segment.ms": "1000"})
-    cluster.world.run_for(2.0)
-    write(cluster, "people", (None, b"in a new segment"))
+    cluster = with_two_records(NO_ROUND, {"flush.messages": "1"})
     assert lose_power(cluster).read_text(f"{LOG_DIR}/people-0/{PARTITION_METADATA}")
-    assert offsets_after_start(cluster) == (0, 3)
+    assert offsets_after_start(cluster) == (0, 2)
 
 
 @forked
 def test_a_topic_that_is_flushed_behind_its_acknowledgements():
-    cluster = with_two_records(NO_ROUND, {"flush.messages": "2"})
-    cluster.world.run_for(1.0)
+    cluster = with_two_records(NO_ROUND, {"flush.messages": "2", "segment.ms": "1000"})
+    cluster.world.run_for(2.0)
+    write(cluster, "people", (None, b"in a"), (None, b"new segment"))
+    cluster.world.run_for(0.5)
     lose_power(cluster)
-    assert offsets_after_start(cluster) == (0, 2)
+    assert offsets_after_start(cluster) == (0, 4)
 
 
 @pytest.mark.parametrize("logs_for_volume_sync", [1, 1000])

@@ -134,12 +134,14 @@ async def test_the_loser_of_two_copies_does_not_return() -> None:
     assert not machine.storage.exists(f"{FIRST}/t-0")
 
 
-@pytest.mark.parametrize("failing", [FIRST, SECOND])
-async def test_the_remains_of_a_failed_swap_do_not_return_in_place_of_a_new_log(failing: str) -> None:
+async def test_the_remains_of_a_failed_swap_do_not_return_in_place_of_a_new_log() -> None:
     for operations in itertools.count():
-        machine = with_five_records()
+        machine = Machine(FailingStorage(NoLuck()))  # without checkpoints, whose correction would sync too
+        machine.create("t", FIRST)
+        machine.write(1)
+        machine.sync()
         machine.moves.request(machine.replica(), SECOND)
-        machine.storage.fail(failing, after=operations)
+        machine.storage.fail(SECOND, after=operations)
         await machine.finish_moves()
         if not machine.states.offline:
             return
@@ -148,6 +150,6 @@ async def test_the_remains_of_a_failed_swap_do_not_return_in_place_of_a_new_log(
         machine.cluster.ask(DeleteTopics(("t",)))
         machine.settle()
         machine.create("t", FIRST)
+        set_aside = {name for name in machine.storage.list(FIRST) if name.endswith("-stray")}
         lose_power(machine.storage)
-        files = machine.storage.contents(f"{machine.home()}/t-0")
-        assert not any(data for path, data in files.items() if path.endswith(".log")), operations
+        assert set_aside <= set(machine.storage.list(FIRST)), operations

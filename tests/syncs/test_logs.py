@@ -186,6 +186,8 @@ def test_a_follower_remembers_the_purges_of_its_leader() -> None:
 )
 def test_truncated_records_do_not_return(config: LogConfig, keeps_names: bool) -> None:
     replica = synced(config)
+    append(replica.log, 0, 2)
+    replica.log.sync()  # the entries get the recovery point of the first sync
     replica.log.truncate_to(7)
     log = after_power_loss(replica, keeps_names)
     assert (log.end_offset, log.recovered, log.integrity.damaged) == (7, None, {})
