@@ -133,6 +133,8 @@ class Judge:
             is_replaced = self._compacts and (record.value is None or newest.get(record.key) != record)
             if record in found or record.offset < start or record in self._lost_records or is_replaced:
                 continue
+            if self._compacts and batch.transaction and not self.keeps_marker(batch.transaction.marker):
+                continue  # without its marker the transaction is aborted, and compaction removes its records
             if self.is_demanded(batch):
                 yield f"lacks offset {record.offset}, which has an intact copy"
             elif batch not in self.lost and batch in self._intact and not is_set_aside(self._intact[batch]):
