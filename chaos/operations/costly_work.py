@@ -40,7 +40,8 @@ class _CallMeter:
         finally:
             sys.setprofile(None)
             calls, self._calls = self._calls, 0
-            if calls > FREE:
+            # The host's loop runs the disks and the network. If it were blocked, nothing could wake it.
+            if calls > FREE and loop is not loop.simulator.host:
                 loop.work(calls * self._seconds)
 
     def _count(self, _frame: object, event: str, _argument: object) -> None:
