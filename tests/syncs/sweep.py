@@ -2,7 +2,7 @@
 
     python -m tests.syncs.sweep [--sync=logstore/truncation.py] [PYTEST ARGUMENTS]
 
-The tests are those of CI whose module simulates a power loss, in its own process or in a fork. A first pass
+The tests are those of this folder, and those without processes whose module cuts the power. A first pass
 notes the syncs that each test reaches. Each removal then runs in a fork, with the fastest of its tests first.
 A failure without a power loss does not count, so a test that only counts syncs proves nothing.
 """
@@ -30,6 +30,7 @@ from tests.syncs.sites import EXCUSE, ROOT, Site, all_sites, remove, watch
 
 T = TypeVar("T")
 
+_HERE = ROOT / "tests" / "syncs"
 _POWER_LOSS = "power loss"
 _LOSES_POWER = re.compile(r"\.crash\(\)|\.crash if|power_lost=True|\blose_power\(")
 
@@ -74,7 +75,10 @@ def pytest_configure() -> None:
 def pytest_runtestloop(session: pytest.Session) -> bool:
     if session.testsfailed:
         raise session.Interrupted("errors during collection")
-    options, items = session.config.option, session.items
+    options = session.config.option
+    items = [
+        each for each in session.items if each.path.parent == _HERE or not each.get_closest_marker("cluster")
+    ]
     sites = [each for each in all_sites() if re.search(options.sync, str(each))]
     tested = [each for each in sites if not each.is_excused]
     runs: list[Run] = []
