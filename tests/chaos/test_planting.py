@@ -77,6 +77,8 @@ FIRST_SEEDS = {
     "failed-put-counts": 1,
     "acknowledgement-before-write": 2,
     "snapshot-without-hold": 7,
+    "earlier-leadership-counts": 32,
+    "old-term-commits": 4,
 }
 """Seeds that have exposed a bug, as `kraft chaos mutants` prints them. Other searches begin at 0.
 
