@@ -34,6 +34,7 @@ from benchmarks.wide_cluster import METADATA_VERSION, PARTITIONS_PER_TOPIC, TIME
 from kafkawire.aliases import PartitionName
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.cluster.metadata import MetadataRequest
+from kraft.launch.forking import fork_server
 from kraft.launch.local_cluster import HOST, MAX_NODES, LocalCluster, plan_cluster
 from replication.fetches.streams import RESTING_WAIT
 
@@ -224,8 +225,8 @@ def _stored(bootstrap: str, partitions: int) -> Counter[int]:
 
 @contextlib.asynccontextmanager
 async def _running(bench: Bench, brokers: int, partitions: int, niceness: int) -> AsyncIterator[Run]:
-    with bench.directory() as directory:
-        async with LocalCluster(plan_cluster(CONTROLLERS, brokers, directory), forks=True) as cluster:
+    with bench.directory() as directory, fork_server() as forks:
+        async with LocalCluster(plan_cluster(CONTROLLERS, brokers, directory), forks=forks) as cluster:
             run = Run(bench, cluster, partitions, niceness)
             await run.start()
             yield run

@@ -331,6 +331,12 @@ def dev(
         ),
     ] = None,
     take_over: _TakeOver = False,
+    kafka_timings: Annotated[
+        bool,
+        typer.Option(
+            "--kafka-timings", help="Kafka's own intervals, waits and errors of a first use; slower"
+        ),
+    ] = False,
 ) -> None:
     """Run a whole cluster on this machine, until Ctrl-C or for one command.
 
@@ -358,5 +364,6 @@ def dev(
         profiles=tuple(profile or ()),
         services=tuple(service or ()),
         env_files=tuple(env_file or ()),
+        kafka_timings=kafka_timings,
     )
     raise typer.Exit(run_dev(options))

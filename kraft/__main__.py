@@ -34,6 +34,10 @@ def main() -> None:
         exit_on_stop_signals(is_failure="--" in sys.argv)  # the command of `dev` has not run
     else:
         exit_on_sigterm_as_pid_1()
+    if sys.argv[1:2] == ["dev"]:
+        from kraft.launch.forking import start_ahead
+
+        start_ahead(syncs=any(word.startswith("--data-dir") for word in sys.argv))
     find_server()
     set_up_streams()
     if sys.argv[1:2] == ["run"]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import sys
-import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -48,10 +47,10 @@ class Forks:
             )
         with self._lock:
             if self._server is None:
-                folder = Path(self._owned.enter_context(tempfile.TemporaryDirectory()))
                 # The server dies with the thread that starts it, and a test's thread may end early.
                 owner = self._owned.enter_context(ThreadPoolExecutor(1, "fork-server"))
-                self._server = owner.submit(ForkServer, folder / "forks.log", _ROOT, _SERVER).result()
+                self._server = ForkServer(_ROOT, _SERVER, syncs=False)
+                owner.submit(self._server.start).result()
                 self._owned.callback(self._server.close)
             return self._server.spawn(arguments, environment, log, ready)
 

@@ -18,11 +18,11 @@ import kraft.sdk.client
 def has_library(pid):
     return {LIBRARY!r} in pathlib.Path(f"/proc/{{pid}}/maps").read_text()
 
-def is_node(pid):
-    return "run" in pathlib.Path(f"/proc/{{pid}}/cmdline").read_text().split(chr(0))
+def children(pid):
+    threads = pathlib.Path(f"/proc/{{pid}}/task").iterdir()
+    return [child for each in threads for child in (each / "children").read_text().split()]
 
-threads = pathlib.Path(f"/proc/{{os.getppid()}}/task").iterdir()
-nodes = list(filter(is_node, (pid for each in threads for pid in (each / "children").read_text().split())))
+nodes = [node for server in children(os.getppid()) for node in children(server)]  # they are forked
 print(has_library("self"), bool(nodes) and all(map(has_library, nodes)))
 """
 

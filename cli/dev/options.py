@@ -32,3 +32,4 @@ class DevOptions(msgspec.Struct, frozen=True):
     services: tuple[str, ...] = ()
     env_files: tuple[Path, ...] = ()
     has_schemas: bool = False
+    kafka_timings: bool = False

@@ -14,8 +14,9 @@ from cli.dev.options import DevOptions
 from cli.dev.prepared import PreparedCluster
 from cli.dev.report import Say
 from kraft.launch.children import StartError, reserve_port
+from kraft.launch.development import new_cluster_id, timing_settings
+from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import (
-    DEVELOPMENT_SETTINGS,
     HOST,
     MAX_NODES,
     PER_NODE_KEYS,
@@ -28,9 +29,9 @@ from kraft.launch.local_cluster import (
 )
 from kraft.launch.secure import ADMIN, PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
+from kraft.server.binding import LOOPBACKS, bind_addresses
 from kraft.server.config import ConfigError
 from kraft.server.config.model import ANONYMOUS_ACCESS
-from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
 from metadata.configs.takeover_keys import TAKE_OVER
@@ -39,17 +40,17 @@ CONSOLE_PORT_DISTANCE = 1000
 """The console's port is this far below `--port`. The ports above belong to further brokers."""
 CONTAINER_PORT_DISTANCE = 10_000
 """The first port for containers is this far above `--port`, if such a port exists."""
-_SETTINGS = {**DEVELOPMENT_SETTINGS, "console.writes.enable": "true"}
+CONSOLE_WRITES = {"console.writes.enable": "true"}
 """The console listens only on loopback, where every client of the brokers may change the same things."""
-MOST_UNFORKED = 8
-"""Nodes of a larger cluster are forked, which saves their imports. But `ps` then shows no command lines."""
 _REGISTRY_PORT = 8081
 _FIRST_USER_PORT = 1024
 _PORTS = range(65536)
 _LISTENER_KEYS = frozenset({"advertised.listeners", "listener.security.protocol.map"})
 
 
-def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> PreparedCluster:
+def prepare_cluster(
+    options: DevOptions, directory: Path, say: Say, forks: ForkServer | None = None
+) -> PreparedCluster:
     """Check the options against the ports and the kept data. Raises ValueError, ConfigError or StartError."""
     of_compose = {
         "--profile": options.profiles,
@@ -84,8 +85,9 @@ def prepare_cluster(options: DevOptions, directory: Path, say: Say) -> PreparedC
     plan = msgspec.structs.replace(plan, listening_host="localhost")
     _check_security(plan, say, secure=options.secure, is_kept=bool(kept))
     plan.directory.mkdir(parents=True, exist_ok=True)
-    forks = len(plan.nodes) > MOST_UNFORKED
-    settings = {**_SETTINGS, **kept, **given}
+    settings = {**timing_settings(kafka_timings=options.kafka_timings), **CONSOLE_WRITES, **kept, **given}
+    if on_kafkas is None:
+        settings.setdefault("cluster.id", new_cluster_id())
     if not options.secure:
         settings.setdefault(ANONYMOUS_ACCESS, _anonymous_services(settings))
     cluster = LocalCluster(plan, settings, secure=options.secure, forks=forks)
@@ -120,8 +122,8 @@ def check_container_host(host: str, given: dict[str, str]) -> None:
 def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
     """The setting that keeps the cluster id of existing data.
 
-    Otherwise the nodes would derive a different id from the new secret. Raises ConfigError for unreadable
-    data or a changed set of controllers. A majority of new controllers would lack the metadata.
+    Raises ConfigError for unreadable data or a changed set of controllers. A majority of new controllers
+    would lack the metadata.
     """
     found = {path.parent.name for path in plan.directory.glob(f"*/{META_PROPERTIES}")}
     voters = {name for name in found if name.startswith("controller")}

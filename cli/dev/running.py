@@ -21,6 +21,7 @@ from cli.dev.program import CANNOT_RUN, refuse_program
 from cli.dev.report import Say, address_lines, node_lines, warn
 from cli.output import announce, remark
 from kraft.launch.children import ManagedProcess, StartError, concurrently
+from kraft.launch.forking import ForkServer, fork_server
 from kraft.process.complaints import MISUSE, complain, complaints_in
 from kraft.server.config import ConfigError
 from kraft.system import loops
@@ -40,10 +41,11 @@ def run_dev(options: DevOptions) -> int:
     """Run the cluster until SIGINT, SIGTERM or SIGHUP, or for the command; returns the exit status."""
     if options.command and (status := refuse_program(options.command[0])):
         return status
-    return shell_status(_run_in_directory(options))
+    with fork_server(syncs=options.data_dir is not None) as forks:
+        return shell_status(_run_in_directory(options, forks))
 
 
-def _run_in_directory(options: DevOptions) -> int:
+def _run_in_directory(options: DevOptions, forks: ForkServer | None) -> int:
     """Returns an exit status, or the negative number of the signal that has ended the command."""
     say = remark if options.command else announce
     directory = options.data_dir or Path(tempfile.mkdtemp(prefix="kraft-dev-"))
@@ -57,9 +59,9 @@ def _run_in_directory(options: DevOptions) -> int:
         if options.compose:
             from cli.dev.compose.planning import prepare_compose
 
-            prepared = prepare_compose(options, directory, say)
+            prepared = prepare_compose(options, directory, say, forks)
         else:
-            prepared = [prepare_cluster(options, directory, say)]
+            prepared = [prepare_cluster(options, directory, say, forks)]
         return loops.run(_Supervisor(prepared, options, resources, say).run())
     except ConfigError as error:
         for mistake in error.mistakes:

@@ -10,6 +10,7 @@ Imports take four fifths of a node's start. The standard input is a socket to `k
 from __future__ import annotations
 
 import contextlib
+import gc
 import json
 import socket
 import sys
@@ -17,7 +18,9 @@ from collections.abc import Callable
 
 from kraft import compiled
 from kraft.__main__ import find_server, main
+from kraft.launch.forking import NO_SYNCS
 from kraft.system import posix
+from kraft.system.files import skip_syncs
 from kraft.system.huge_pages import refuse_huge_pages
 from kraft.system.parent_exit import die_with_parent
 from kraft.system.posix import os, signal
@@ -25,6 +28,7 @@ from kraft.system.posix import os, signal
 
 def _load_node() -> None:
     refuse_huge_pages()  # each node would copy the shared heap into its own huge pages
+    gc.disable()  # until the end of `import_node`
     find_server()
     compiled.load()
     import cli.run  # noqa: F401
@@ -84,6 +88,8 @@ def _become_node(arguments: list[str], environment: dict[str, str], log: int) ->
 def fork_nodes(prepare: Callable[[list[str]], None] = lambda _: None) -> None:
     """The server's program. Each node calls `prepare` with its arguments before it runs."""
     die_with_parent(int(sys.argv[1]))
+    if NO_SYNCS in sys.argv:
+        skip_syncs()
     _load_node()
     _serve()
     prepare(sys.argv)

@@ -19,8 +19,6 @@ from kraft.launch import CONTAINER_LISTENER
 from kraft.launch.children import ManagedProcess, Spawn, concurrently, reserve_port, spawn_program
 from kraft.launch.forking import ForkServer
 from kraft.process.readiness import NodeAddresses
-from kraft.system import IS_LINUX
-from kraft.system.child_exit import ChildProcess
 
 if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity
@@ -32,9 +30,6 @@ BROKERS_AT_ONCE = 8
 """Brokers that start or stop together. More would take the CPU from the controllers and the other brokers."""
 USERS_TIMEOUT = 60.0
 """Seconds for the users and ACLs after a start without a timeout. A wrong setting may prevent them."""
-
-DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
-"""Overrides of production defaults, so that a lone consumer gets its partitions at once."""
 
 PER_NODE_KEYS = frozenset(
     {
@@ -212,8 +207,7 @@ class LocalCluster:
 
     `program` overrides the node command, by default this Python's `kraft`. `secret` is the cluster secret for
     existing directories. A `secure` cluster has TLS, SCRAM users and ACLs, which `security` describes.
-    With `forks`, one process imports the code and forks all nodes, if this is Linux. `variables` are
-    added to the nodes' environment.
+    With `forks`, that server forks the nodes. `variables` are added to the nodes' environment.
     """
 
     def __init__(
@@ -225,12 +219,11 @@ class LocalCluster:
         spawn: Spawn = spawn_program,
         *,
         secure: bool = False,
-        forks: bool = False,
+        forks: ForkServer | None = None,
         variables: Mapping[str, str] = {},
     ) -> None:
-        self._forks: ForkServer | None = None
-        if forks and IS_LINUX:
-            program, spawn = lambda _: ["kraft-node"], self._fork
+        if forks is not None:
+            program, spawn = lambda _: ["kraft-node"], forks.spawn
         self.plan = plan
         self.settings = settings or {}
         self.secret = secret or secrets.token_hex(32)
@@ -265,13 +258,6 @@ class LocalCluster:
                 spawn,
             )
 
-    def _fork(
-        self, arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
-    ) -> ChildProcess:
-        if self._forks is None:
-            self._forks = ForkServer(self.plan.directory / "fork-server.log")
-        return self._forks.spawn(arguments, environment, log, ready)
-
     async def __aenter__(self) -> Self:
         return self
 
@@ -286,9 +272,6 @@ class LocalCluster:
         for process in self.processes.values():
             if process.running:
                 await process.wait()
-        if self._forks is not None:
-            self._forks.close()
-            self._forks = None
 
     @property
     def scheme(self) -> str:

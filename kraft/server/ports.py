@@ -10,10 +10,10 @@ from typing import Final
 
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
+from kraft.server.binding import bind_host
 from kraft.server.broker.cluster.registration import BrokerAddresses
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.config import Address, NetworkConfig, SecurityProtocol
-from kraft.server.transport.binding import bind_host
 from kraft.server.transport.client.names import SharedLookupResolver
 from metadata.configs.registry_keys import REGISTRY_LISTENER
 from metadata.records import Endpoint, PeerEndpoint, SecuredListener

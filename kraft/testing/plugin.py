@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from kraft.testing.real.pool import ClusterPool
 
 _MARKERS: Final = ("kafka", "kraft_cluster")
-_KEYWORDS: Final = ("brokers", "controllers", "config", "host", "secure")
+_KEYWORDS: Final = ("brokers", "controllers", "config", "host", "secure", "kafka_timings")
 _HELP: Final = (
-    "(brokers=3, controllers=1, config=None, host='127.0.0.1', secure=False): "
+    "(brokers=3, controllers=1, config=None, host='127.0.0.1', secure=False, kafka_timings=False): "
     "the cluster of kraft-node's fixture"
 )
 _CLUSTER_ATTRIBUTE: Final = "_kraft_cluster"

@@ -66,6 +66,20 @@ TOPICS: Final = (
         "Create an unknown topic when a client requests its metadata.",
     ),
     broker_setting(
+        "auto.create.topics.describe.enable",
+        _BOOLEAN,
+        False,
+        "Ours. Describe a topic in the response that creates it. With `false`, that response reports the "
+        "topic as unknown, as Kafka's does, and the client asks again.",
+    ),
+    broker_setting(
+        "short.waits.enable",
+        _BOOLEAN,
+        True,
+        "Ours. End a waiting fetch when another request waits behind it, and answer the first request for a "
+        "coordinator or a producer id without an error. With `false`, clients wait and retry as with Kafka.",
+    ),
+    broker_setting(
         "num.partitions",
         _INT,
         1,

@@ -103,6 +103,14 @@ NETWORK: Final = (
         Between(1024, INT_MAX),
     ),
     broker_setting(
+        "fetch.max.idle.ms",
+        _INT,
+        INT_MAX,
+        "Ours. Longest wait of a fetch that any record would end, from version 11 of Fetch. Clients that "
+        "await their last fetch then close sooner, and idle clients send more requests. For tests.",
+        Between(10, INT_MAX),
+    ),
+    broker_setting(
         "request.timeout.ms",
         _INT,
         30_000,

@@ -15,8 +15,10 @@ from aiokafka import AIOKafkaProducer
 from confluent_kafka import Producer
 
 import kraft
+from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from tests.admin.support import CommandRunner, isolate
 from tests.cli.dev_process import KRAFT, bootstrap_in, dev_cluster, pids_in
+from tests.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
@@ -60,8 +62,17 @@ async def test_the_printed_lines_and_the_files_work_at_once(tmp_path: Path, monk
             Path(f"/proc/{pid}/cmdline").read_text(),
             *(each.read_text() for each in data.glob("*.log")),
         ]
-        launcher = Path(f"/proc/{pid}/environ").read_text().partition('user_kraft-launcher="')[2][:32]
-        assert [each for each in (launcher, *passwords_in(data).values()) if each in "".join(public)] == []
+        assert [each for each in passwords_in(data).values() if each in "".join(public)] == []
+
+
+@pytest.mark.linux
+async def test_the_launchers_password_is_in_no_command_line_and_no_log(tmp_path: Path) -> None:
+    """The node is not forked, so it has a command line, as on other systems."""
+    async with LocalCluster(plan_cluster(1, 1, tmp_path), secure=True) as cluster:
+        await cluster.start(timeout=PATIENCE)
+        (node,) = cluster.processes.values()
+        launcher = Path(f"/proc/{node.pid}/environ").read_text().partition('user_kraft-launcher="')[2][:32]
+        assert launcher not in Path(f"/proc/{node.pid}/cmdline").read_text() + node.log_path.read_text()
 
 
 @pytest.mark.long

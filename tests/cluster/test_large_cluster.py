@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 from benchmarks.wide_cluster import PARTITIONS_PER_TOPIC, WideCluster
+from kraft.launch.forking import fork_server
 from kraft.launch.local_cluster import BROKERS_AT_ONCE, LocalCluster, plan_cluster
 from kraft.server.broker.cluster.broker_links import FEW_BROKERS
 from tests.waiting import PATIENCE
@@ -13,7 +15,11 @@ BROKERS = max(FEW_BROKERS, BROKERS_AT_ONCE) + 1
 
 
 async def test_every_partition_takes_writes_after_a_kill_and_gets_in_sync_again(tmp_path: Path) -> None:
-    async with LocalCluster(plan_cluster(1, BROKERS, tmp_path), forks=True) as cluster:
+    async with AsyncExitStack() as stack:
+        forks = stack.enter_context(fork_server())
+        cluster = await stack.enter_async_context(
+            LocalCluster(plan_cluster(1, BROKERS, tmp_path), forks=forks)
+        )
         await cluster.start(PATIENCE)
         wide = WideCluster(cluster, PARTITIONS_PER_TOPIC)
         await wide.create()

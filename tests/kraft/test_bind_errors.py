@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from kraft.process.bind_errors import bind_failure
-from kraft.server.transport.binding import bind_host
+from kraft.server.binding import bind_host
 
 
 async def test_a_port_in_use_reads_the_same_from_a_node_and_from_asyncio():

@@ -22,11 +22,11 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.client.cluster import ClusterClient
 from kraft.launch.children import reserve_port
+from kraft.server.binding import bind_addresses
 from kraft.server.broker.cluster.lifecycle import heartbeat_settings
 from kraft.server.config import Address
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.ports import advertised_problem
-from kraft.server.transport.binding import bind_addresses
 from tests.node.test_internal_topics import ask, created
 from tests.waiting import PatientObserver
 

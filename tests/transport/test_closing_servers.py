@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from kraft.server.transport.binding import close_server
+from kraft.server.binding import close_server
 
 
 @pytest.mark.parametrize("passes", range(5))

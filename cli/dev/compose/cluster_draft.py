@@ -14,8 +14,8 @@ from cli.dev.compose.kinds import Kind
 from cli.dev.compose.listeners import HostPorts, Listener, host_to_advertise
 from cli.dev.compose.node_settings import listener_settings, settings_for
 from cli.dev.compose.nodes import ServiceNode
-from cli.dev.options import DEFAULT_PORT
-from cli.dev.planning import CONSOLE_PORT_DISTANCE, MOST_UNFORKED, kept_cluster_id
+from cli.dev.options import DEFAULT_PORT, DevOptions
+from cli.dev.planning import CONSOLE_PORT_DISTANCE, CONSOLE_WRITES, kept_cluster_id
 from cli.dev.prepared import PreparedCluster
 from cli.image.first_topics import FirstTopic
 from cli.image.settings import text_of
@@ -25,6 +25,8 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.schemas.settings import checked_setting
 from kraft.credentials.initial_users import InitialUser, write_initial_users
 from kraft.credentials.private_files import replace_file
+from kraft.launch.development import new_cluster_id, timing_settings
+from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
 from kraft.server.config import ConfigError, SecurityProtocol
 from kraft.server.config.model import ANONYMOUS_ACCESS, ANONYMOUS_USERS
@@ -50,18 +52,18 @@ class ClusterDraft:
         cluster: ServiceCluster,
         listeners: Mapping[int, list[Listener]],
         ports: HostPorts,
-        container_host: str | None,
+        options: DevOptions,
     ) -> None:
         self.cluster = cluster
         self.opened: list[str] = []
         self.kept_local: list[str] = []
-        self._container_host = container_host
+        self._container_host = options.container_host
         self._ports = ports
         self._listeners: dict[int, list[Listener]] = {}
         """The client listeners of each node. Each `published` port is claimed."""
         self._controller_ports: dict[int, int] = {}
         self._http: dict[Kind, dict[int, HttpService]] = {Kind.REGISTRY: {}, Kind.PROXY: {}}
-        self._defaults = {"console.writes.enable": "true"}
+        self._defaults = {**timing_settings(kafka_timings=options.kafka_timings), **CONSOLE_WRITES}
         self._open_to_anonymous = ["metrics", "status"]
         self._topics = [topic for node in cluster.nodes.values() for topic in node.topics]
         self._users = [user for node in cluster.nodes.values() for user in node.users]
@@ -113,7 +115,7 @@ class ClusterDraft:
         else:
             self._users.append(resource)
 
-    def finish(self, directory: Path, *, is_applied: bool) -> PreparedCluster:
+    def finish(self, directory: Path, forks: ForkServer | None, *, is_applied: bool) -> PreparedCluster:
         """`is_applied` says that `--apply` will change this cluster."""
         has_work = is_applied or bool(self._topics or self._compatibility)
         admin_listener = self._plain_listener() if self._allows_anonymous() else None
@@ -133,9 +135,7 @@ class ClusterDraft:
             client_protocol=usual.protocol.name,
         )
         variables = {"KRB5RCACHEDIR": str(directory)}  # for the file of the Kerberos tickets that were used
-        cluster = LocalCluster(
-            plan, self._cluster_id(plan), forks=len(nodes) > MOST_UNFORKED, variables=variables
-        )
+        cluster = LocalCluster(plan, self._cluster_id(plan), forks=forks, variables=variables)
         self._store_users(plan)
         admin_ports = [it.published for it in placed[self.cluster.brokers[0]] if it.name == admin_listener]
         admin_address = f"{HOST}:{admin_ports[0]}" if admin_ports else plan.bootstrap
@@ -250,7 +250,7 @@ class ClusterDraft:
         return min(twins.listeners, key=lambda each: each.rank, default=None)
 
     def _cluster_id(self, plan: ClusterPlan) -> dict[str, str]:
-        """The id of kept data, or else of the file. Raises ConfigError if a new voter would lack the data."""
+        """The id of kept data, of the file, or a new id. Raises ConfigError if a new voter lacks the data."""
         kept = {it.name: kept_cluster_id(plan.directory / it.name) for it in plan.nodes}
         for node in plan.nodes:
             if node.votes and kept[node.name] is None and any(kept.values()):
@@ -259,8 +259,7 @@ class ClusterDraft:
                     "and the set of controllers is fixed at the start. Use another --data-dir."
                 )
         given = [text_of(each.given, "cluster.id") for each in self.cluster.nodes.values()]
-        cluster_id = next(filter(None, (*kept.values(), *given)), None)
-        return {"cluster.id": cluster_id} if cluster_id else {}
+        return {"cluster.id": next(filter(None, (*kept.values(), *given)), None) or new_cluster_id()}
 
     def _store_users(self, plan: ClusterPlan) -> None:
         """Let a new cluster begin with the declared users. A later password replaces an earlier one."""

@@ -17,10 +17,10 @@ from cli.image.settings import controller_listeners, text_of
 from kraft.launch.children import StartError, reserve_port
 from kraft.launch.local_cluster import HOST
 from kraft.process.bind_errors import bind_failure
+from kraft.server.binding import LOOPBACKS, bind_addresses
 from kraft.server.config import Address, ConfigError, ListenerAddress, Role, SecurityProtocol
 from kraft.server.config.network import DEFAULT_KAFKA_PORT
 from kraft.server.config.values import parse_listeners, parse_protocols, protocol_of
-from kraft.server.transport.binding import LOOPBACKS, bind_addresses
 
 
 class HostPorts:

@@ -25,6 +25,7 @@ from cli.dev.report import Say
 from cli.image.java import monitoring_warnings
 from cli.kafka_data import has_kafka_logs
 from kraft.admin.operations.errors import OperationError
+from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import HOST, MAX_NODES
 from kraft.server.config import ConfigError, Setting
 from kraft.server.config.reader import SettingsReader
@@ -37,7 +38,9 @@ _FLAGS: Final = {Kind.REGISTRY: "--registry-port", Kind.PROXY: "--rest-port"}
 _OWN_KEYS: Final = frozenset({"controller.quorum.voters", "node.listener", "log.dir", "log.dirs"})
 
 
-def prepare_compose(options: DevOptions, directory: Path, say: Say) -> list[PreparedCluster]:
+def prepare_compose(
+    options: DevOptions, directory: Path, say: Say, forks: ForkServer | None = None
+) -> list[PreparedCluster]:
     """Check the files against the ports and the kept data. Raises ConfigError, StartError or OSError."""
     _refuse_other_layouts(options)
     if options.container_host is not None:
@@ -48,7 +51,7 @@ def prepare_compose(options: DevOptions, directory: Path, say: Say) -> list[Prep
         services, variables, repetitions = read_project(options.compose, options.env_files, os.environ)
         profiles = options.profiles or variables.get("COMPOSE_PROFILES", "").replace(",", " ").split()
         active = active_services(services, profiles, options.services)
-        prepared = _prepare(active, options, directory.absolute(), say)
+        prepared = _prepare(active, options, directory.absolute(), say, forks)
     except OperationError as error:
         raise ConfigError(str(error)) from None
     for line in list(dict.fromkeys(repetitions))[:_MOST_REPETITIONS]:
@@ -69,7 +72,7 @@ def _refuse_other_layouts(options: DevOptions) -> None:
 
 
 def _prepare(
-    services: Sequence[KnownService], options: DevOptions, directory: Path, say: Say
+    services: Sequence[KnownService], options: DevOptions, directory: Path, say: Say, forks: ForkServer | None
 ) -> list[PreparedCluster]:
     of_nodes = [each for each in services if each.kind is Kind.NODE]
     if len(of_nodes) > MAX_NODES:
@@ -87,7 +90,7 @@ def _prepare(
         raise ConfigError(*closed)
     ports = HostPorts(are_fixed=options.port != 0)
     drafts = [
-        ClusterDraft(cluster, verdict.listeners, ports, options.container_host)
+        ClusterDraft(cluster, verdict.listeners, ports, options)
         for cluster, verdict in zip(clusters, verdicts, strict=True)
         if verdict.listeners is not None
     ]
@@ -109,7 +112,7 @@ def _prepare(
             if draft := draft_at(service.name if kind is Kind.NODE else address):
                 draft.declare(resource)
     prepared = [
-        each.finish(directory, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
+        each.finish(directory, forks, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
     ]
     first = f"http://{HOST}:{prepared[0].cluster.plan.nodes[0].node_port}/metrics"
     instead = first if len(nodes) == 1 else f"{first}, and that path at each node's http address,"

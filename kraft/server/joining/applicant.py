@@ -19,6 +19,7 @@ from aiohttp import web
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
 from kraft.process.http_port import HttpPort
+from kraft.server.binding import bind_host, close_server, start_listening
 from kraft.server.config import Address, NetworkConfig
 from kraft.server.joining.calls import ask, respond
 from kraft.server.joining.errors import JoinError
@@ -33,7 +34,6 @@ from kraft.server.joining.exchange import (
     Waiting,
 )
 from kraft.server.joining.tokens import JoinToken
-from kraft.server.transport.binding import bind_host, close_server, start_listening
 from kraft.server.transport.errors import PeerUnavailable
 from kraft.server.transport.limits import DEFAULT_LIMITS
 from kraft.server.transport.server.routes import PROBES, Routes

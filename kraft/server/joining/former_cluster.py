@@ -11,9 +11,9 @@ import contextlib
 from typing import Final
 
 from kraft.process.bind_errors import bind_failure
+from kraft.server.binding import bind_host, close_server, start_listening
 from kraft.server.config import Address
 from kraft.server.joining.errors import JoinError
-from kraft.server.transport.binding import bind_host, close_server, start_listening
 from kraft.server.transport.handshake import HELLO_PATH
 
 WATCH_SECONDS: Final = 1.0

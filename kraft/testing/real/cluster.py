@@ -47,6 +47,7 @@ class ProcessCluster:
     An exception that leaves the `with` block gets the nodes' last log lines as a note.
 
     A `secure` cluster has SCRAM over TLS, ACLs, and the users `admin`, `writer` and `reader`.
+    With `kafka_timings`, clients meet Kafka's intervals, waits and errors of a first use.
     """
 
     def __init__(
@@ -57,8 +58,9 @@ class ProcessCluster:
         config: ConfigValues | None = None,
         host: str = HOST,
         secure: bool = False,
+        kafka_timings: bool = False,
     ) -> None:
-        self.layout = checked_layout(brokers, controllers, config, host, secure)
+        self.layout = checked_layout(brokers, controllers, config, host, secure, kafka_timings)
         self._thread: SupervisorThread | None = None
         self._nodes: dict[int, ClusterNode] = {}
         self._topic_numbers = itertools.count(1)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from kraft.launch.fork_server import fork_nodes
-from kraft.system.files import skip_syncs
 from kraft.testing.network.callers import name_as_node
 
 
@@ -13,6 +12,4 @@ def _name_node(arguments: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    # Test clusters lose processes, but never the page cache, so syncs would only cost time.
-    skip_syncs()
     fork_nodes(_name_node)

@@ -5,29 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple, TypedDict
 
-from kraft.launch.local_cluster import DEVELOPMENT_SETTINGS, MAX_NODES, PER_NODE_KEYS
+from kraft.launch.development import timing_settings
+from kraft.launch.local_cluster import MAX_NODES, PER_NODE_KEYS
 from kraft.sdk.settings.from_text import options_from_text
 
 ConfigValues = Mapping[str, str | float | bool]
 """Kafka's configuration keys and their values."""
-
-_SETTINGS: Final = {
-    **DEVELOPMENT_SETTINGS,
-    "offsets.topic.num.partitions": "3",
-    "transaction.state.log.num.partitions": "3",
-    "group.min.session.timeout.ms": "100",
-    "group.consumer.heartbeat.interval.ms": "200",
-    "group.consumer.assignment.interval.ms": "0",
-    "group.consumer.min.heartbeat.interval.ms": "10",
-    "share.coordinator.state.topic.num.partitions": "3",
-    "group.share.heartbeat.interval.ms": "200",
-    "group.share.assignment.interval.ms": "0",
-    "group.share.min.heartbeat.interval.ms": "10",
-    "group.share.min.session.timeout.ms": "100",
-    "group.share.min.record.lock.duration.ms": "1000",
-    "broker.heartbeat.interval.ms": "200",
-}
-"""Overrides of production defaults, which shorten first uses, rebalances and healing."""
 
 _OWN_KEYS: Final = PER_NODE_KEYS | {"advertised.listeners", "advertised.node.listener"}
 
@@ -50,13 +33,26 @@ class ClusterKeywords(TypedDict, total=False):
     config: ConfigValues | None
     host: str
     secure: bool
+    kafka_timings: bool
 
 
 def checked_layout(
-    brokers: int, controllers: int, config: ConfigValues | None, host: str, secure: bool = False
+    brokers: int,
+    controllers: int,
+    config: ConfigValues | None,
+    host: str,
+    secure: bool = False,
+    kafka_timings: bool = False,
 ) -> ClusterLayout:
     """Check the arguments; raises ValueError. The nodes check the content of `config` when they start."""
-    given = ClusterKeywords(brokers=brokers, controllers=controllers, config=config, host=host, secure=secure)
+    given = ClusterKeywords(
+        brokers=brokers,
+        controllers=controllers,
+        config=config,
+        host=host,
+        secure=secure,
+        kafka_timings=kafka_timings,
+    )
     return _layout_of(**options_from_text(given, ClusterKeywords, ValueError))
 
 
@@ -66,18 +62,21 @@ def _layout_of(
     config: ConfigValues | None = None,
     host: str = "",
     secure: bool = False,
+    kafka_timings: bool = False,
 ) -> ClusterLayout:
     for name, count in (("brokers", brokers), ("controllers", controllers)):
         if not isinstance(count, int) or not 1 <= count <= MAX_NODES:
             raise ValueError(f"{name}={count!r} is not allowed. Pass a number from 1 to {MAX_NODES}.")
     if host in ("", "0.0.0.0"):
         raise ValueError(f"host={host!r} cannot be advertised to clients. Pass one address of this machine.")
-    if not isinstance(secure, bool):
-        raise ValueError(f"secure={secure!r} is not allowed. Pass True or False.")  # noqa: TRY004
+    for name, switch in (("secure", secure), ("kafka_timings", kafka_timings)):
+        if not isinstance(switch, bool):
+            raise ValueError(f"{name}={switch!r} is not allowed. Pass True or False.")  # noqa: TRY004
     given = config_texts(config)
     if own := sorted(_OWN_KEYS & given.keys()):
         raise ValueError(f"config has {own[0]}, which the test kit sets for each node. Remove the setting.")
-    settings = {**_SETTINGS, "default.replication.factor": str(min(brokers, 3)), **given}
+    timings = timing_settings(kafka_timings=kafka_timings)
+    settings = {**timings, "default.replication.factor": str(min(brokers, 3)), **given}
     return ClusterLayout(brokers, controllers, tuple(sorted(settings.items())), host, secure)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import secrets
 import shutil
 import tempfile
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
@@ -15,7 +14,8 @@ from kraft.client.cluster import ClusterClient, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
-from kraft.launch.forking import ForkServer
+from kraft.launch.development import new_cluster_id
+from kraft.launch.forking import fork_server
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.system import IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
@@ -79,16 +79,9 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         directory = Path(tempfile.mkdtemp(prefix="kraft-test-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
-        # Without an id, each node would derive the id from the secret by a slow password hash.
-        settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
-        if IS_LINUX:  # elsewhere a fork without `exec` is unsafe or impossible
-            forks = ForkServer(directory / "fork-server.log", module="kraft.testing.real.fork_server")
-            stack.callback(forks.close)
-            nodes = LocalCluster(
-                plan, settings, lambda _: ["kraft-node"], spawn=forks.spawn, secure=layout.secure
-            )
-        else:
-            nodes = LocalCluster(plan, settings, secure=layout.secure)
+        settings = {"cluster.id": new_cluster_id(), **dict(layout.settings)}
+        forks = stack.enter_context(fork_server("kraft.testing.real.fork_server", syncs=False))
+        nodes = LocalCluster(plan, settings, secure=layout.secure, forks=forks)
         await stack.enter_async_context(nodes)
         network = await stack.enter_async_context(Network(plan, directory / _PROXY_LOG))
         await nodes.start(TIMEOUT)

@@ -11,7 +11,7 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.private.disks import DESCRIBE_SPACE
 from kraft.launch.local_cluster import HOST
-from kraft.server.transport.binding import close_server
+from kraft.server.binding import close_server
 
 pytestmark = pytest.mark.long
 

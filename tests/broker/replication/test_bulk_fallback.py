@@ -11,7 +11,7 @@ from aiokafka import AIOKafkaProducer
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import HOST, plan_cluster
-from kraft.server.transport.binding import close_server
+from kraft.server.binding import close_server
 from tests.own_nodes import OwnNodes
 
 

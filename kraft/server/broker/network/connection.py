@@ -556,9 +556,17 @@ class ClientConnection(asyncio.BufferedProtocol):
         flow, frames = self._flow, self._frames
         if frames.needs_accounting and not self._frames.is_lent:  # a lent buffer stays as it is
             frames.take_memory(is_held=self._next_must_wait())
+            if self._waiting and frames.buffered:
+                self._end_poll(self._waiting[-1])
         may_have_to_pause = frames.full or frames.lacks_memory or flow.turn is not _IDLE
         if may_have_to_pause or not flow.is_reading:
             self._adjust_reading()
+
+    def _end_poll(self, slot: ResponseSlot) -> None:
+        """End a long poll behind which a request has begun to arrive, if the client has earned that."""
+        end, slot.end_poll = slot.end_poll, None
+        if end is not None and slot.parts is None and self.session.take_early_response():
+            end()
 
     def _next_must_wait(self) -> bool:
         """Whether no request may start now: a hold or pause, too many responses, or a busy socket."""

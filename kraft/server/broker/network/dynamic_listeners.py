@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from kraft.process.bind_errors import bind_failure
 from kraft.process.events import Events
+from kraft.server.binding import bind_host, start_listening
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.listener import BACKLOG, Listeners
@@ -28,7 +29,6 @@ from kraft.server.config.values import (
 from kraft.server.security.open_listeners import warn_if_reachable
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.security.tls.settings import TlsError
-from kraft.server.transport.binding import bind_host, start_listening
 from metadata.configs.keys import BROKER_KEYS, ConfigLayers, resolve
 
 _PROTOCOLS: Final = "listener.security.protocol.map"

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events
+from kraft.server.binding import bind_host, start_listening
 from kraft.server.broker.network.connection import ClientConnection, Dispatch, SharedByConnections
 from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
@@ -26,7 +27,6 @@ from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.audit import AuditLog
 from kraft.server.security.tls.node_tls import NodeTls
 from kraft.server.system.open_files import FilesForClients, limit
-from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.raw_sockets import next_connection
 from metadata.image import RELAY_LISTENER
 

@@ -31,7 +31,7 @@ class ResponseSlot:
     An observer adds itself with `+=`. Most slots have no observer, and an empty tuple costs nothing.
     """
 
-    __slots__ = ("_connection", "before_sending", "holds", "on_lost", "parts")
+    __slots__ = ("_connection", "before_sending", "end_poll", "holds", "on_lost", "parts")
 
     def __init__(
         self, connection: ResponseOrder, before_sending: tuple[Amend, ...] = (), *, holds: bool
@@ -43,6 +43,8 @@ class ResponseSlot:
         self.holds = holds
         self.on_lost: tuple[Callable[[], object], ...] = ()
         """Called if the connection closes before the response, so that the handler can stop."""
+        self.end_poll: Callable[[], None] | None = None
+        """Set by a long poll. Called at most once, when another request waits behind this response."""
 
     def end_hold(self) -> None:
         """Let later requests start while this response is still pending."""

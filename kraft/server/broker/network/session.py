@@ -15,6 +15,8 @@ from metadata.image import INTERNAL_TOPICS
 MAX_LISTED_PARTITIONS: Final = 10_000
 """Size at which `listed_partitions` is cleared. Lag monitors list offsets without ever fetching."""
 NO_FETCH_LIMIT: Final = 2**31 - 1
+MAX_EARLY_RESPONSES: Final = 8
+"""The long polls of one connection that may end early while the client gets no records."""
 
 
 class ClientSession:
@@ -47,6 +49,9 @@ class ClientSession:
         """Produced batches by codec, for sampling. Negative after an invalid record."""
         self.listed_partitions: set[tuple[bytes, int]] = set()
         """Partitions whose offsets the client has listed since its last waiting fetch."""
+        self.fetches_with_records = 0
+        """The responses with records since the latest `take_early_response`."""
+        self._early_responses = MAX_EARLY_RESPONSES
         self.lost_leaders: dict[int, float] = {}
         """The lost brokers that the client has been told of, with the times at which their links broke."""
 
@@ -62,6 +67,17 @@ class ClientSession:
         coordinators write to the internal topics.
         """
         return ErrorCode.INVALID_TOPIC_EXCEPTION if topic in INTERNAL_TOPICS else None
+
+    def take_early_response(self) -> bool:
+        """Whether a long poll may end now, because another request waits behind the poll.
+
+        An early response makes the client fetch again. A client that always has a second request in flight
+        would then spin, and an idle client would fetch more often. So a connection begins with a few early
+        responses, and earns each further one with a response that has records.
+        """
+        earned = min(self._early_responses + self.fetches_with_records, MAX_EARLY_RESPONSES)
+        self._early_responses, self.fetches_with_records = max(earned - 1, 0), 0
+        return earned > 0
 
     def offset_listed(self, partition: tuple[bytes, int]) -> None:
         """Note that the client has listed an offset of this partition."""

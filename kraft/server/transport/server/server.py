@@ -17,10 +17,10 @@ from kraft.process.clock import SystemClock
 from kraft.process.events import Events
 from kraft.process.http_port import HttpPort, trust
 from kraft.process.line_budget import LineBudget
+from kraft.server.binding import bind_host, start_listening
 from kraft.server.system import open_files
 from kraft.server.system.sending import CAN_PROBE
 from kraft.server.transport import before_0_5, handshake
-from kraft.server.transport.binding import bind_host, start_listening
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.errors import AuthenticationError, ProtocolError
 from kraft.server.transport.frames import FramedSocket

@@ -45,15 +45,6 @@ def test_responses_keep_the_order_of_requests(wire: Any, make_topic: Any, batch:
     assert offsets == {"synced": list(range(75)), "plain": list(range(75))}
 
 
-def test_a_request_waits_behind_a_fetch_that_waits(connect: Any, topic: str, batch: Batch) -> None:
-    wire, writer = connect(), connect()
-    fetch = wire.send_fetch([(topic, 0, 0)], max_wait_ms=60_000)
-    versions = wire.request(ApiKey.API_VERSIONS, 1)
-    writer.produce(topic, batch(b"x"))
-    assert wire.fetched(fetch).results[0].records.size > 0
-    assert wire.response(ApiKey.API_VERSIONS, 1, versions).error_code == ErrorCode.NONE
-
-
 def test_more_requests_than_may_wait_are_all_answered(wire: Any, make_topic: Any, batch: Batch) -> None:
     topic = make_topic(flush_messages="1")
     numbers = [wire.send_produce([(topic, 0, batch(b"%d" % index))]) for index in range(1000)]

@@ -3,7 +3,8 @@
 Topics are requested by name or id; None means all topics, an empty list means none. A name beside an id is
 ignored, because Kafka's Java client sends an empty name instead of null. With `auto.create.topics.enable`, an
 unknown topic is created unless the client forbids it. As in Kafka, that response still reports the
-topic as unknown. The response waits briefly for the topic's leaders, so that the next request finds them.
+topic as unknown, unless `auto.create.topics.describe.enable` is set. The response waits briefly for the
+topic's leaders, so that the next request finds them.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ class MetadataHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
+        self._describes_new_topics = bool(context.configuration.value("auto.create.topics.describe.enable"))
         self._described = DescribedTopics(BrokerStates())
         self._described_for_rare_listener = self._described
         """For a listener that some brokers lack. Its clients do not displace the others' descriptions."""
@@ -118,12 +120,13 @@ class MetadataHandler:
     async def _create_and_respond(
         self, request: Request, message: MetadataRequest, names: Sequence[str]
     ) -> MetadataResponse:
-        errors: dict[str, ErrorCode] = {}
-        unknown = ((name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in names)
-        await self._context.turns.finish(in_chunks(errors.update, unknown))
-        others = (name for name in errors if name not in INTERNAL_TOPICS)
+        unknown: dict[str, ErrorCode] = {}
+        entries = ((name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in names)
+        await self._context.turns.finish(in_chunks(unknown.update, entries))
+        others = (name for name in unknown if name not in INTERNAL_TOPICS)
+        errors = {} if self._describes_new_topics else unknown
         errors |= await self._create(request, list(islice(others, MAX_AUTO_CREATED)))
-        await self._create_internal(name for name in sorted(INTERNAL_TOPICS - {SCHEMAS}) if name in errors)
+        await self._create_internal(name for name in sorted(INTERNAL_TOPICS - {SCHEMAS}) if name in unknown)
         steps = self._response(request, message, errors)
         return await self._context.turns.finish(steps, request.connection)
 

@@ -1,8 +1,9 @@
 """Fetch (key 1): reads records for consumers.
 
 Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records go from the segment file to
-the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. From version 11,
-in-sync followers serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
+the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. Unlike in
+Kafka, the wait also ends when another request waits behind the fetch. From version 11, in-sync followers
+serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
 Equal fetches wait together (`fetch_coalescing`). Many readers at the end of a partition linger between two
 responses (`fetch_lingers`). A wide session reads only the partitions that changed (`quiet_partitions`).
 """
@@ -31,6 +32,7 @@ from kafkawire.headers import RequestHeader
 from kafkawire.messages import LONG_REQUEST
 from kafkawire.steps import Steps
 from kafkawire.versions.follower_reads import knows_storage_errors, may_fetch_from_follower
+from kafkawire.versions.long_polls import may_shorten_wait
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.client_reads import ClientReads, EarlyVersionReads, RackAwareReads
 from kraft.server.broker.handlers.records.fetch_coalescing import (
@@ -99,10 +101,6 @@ def _correlation(request: Request) -> _Correlation:
     return request.header.api_version, request.header.correlation_id
 
 
-def _max_wait(fetch: FetchRequest) -> float:
-    return min(fetch.max_wait_ms / 1000, MAX_TIMEOUT)
-
-
 class FetchHandler:
     """Handles Fetch requests."""
 
@@ -116,8 +114,10 @@ class FetchHandler:
         self._selects_by_rack = bool(context.configuration.value("replica.selector.class"))
         self._rack = context.configuration.value("broker.rack")
         self._max_bytes = max_bytes
+        self._idle_limit = min(context.configuration.seconds("fetch.max.idle.ms"), MAX_TIMEOUT)
         self._count = context.traffic.fetched
         self._last: _SessionlessFetch | None = None
+        self.has_short_waits = context.configuration.has_short_waits
         self.turns = context.turns
         self.now = context.clock.monotonic
         self.reads = Lane(WorkClass.RESPONSES, self.now)
@@ -172,8 +172,10 @@ class FetchHandler:
         may_linger = key is not None
         if session.quiet is not None:
             key = None  # fetches with equal `wanted` may differ in their quiet partitions
-        if key is not None and self.coalescer.join(key, request, fetch, session, wanted, _max_wait(fetch)):
-            return None
+        if key is not None:
+            wait = self.max_wait(request.header.api_version, fetch)
+            if self.coalescer.join(key, request, fetch, session, wanted, wait):
+                return None
         fetched = self.fetched(connection, request.header, fetch, session, wanted)
         linger = self.coalescer.lingers.of(connection) if may_linger else None
         if linger is None:
@@ -190,6 +192,14 @@ class FetchHandler:
         if linger is not None:
             delayed.linger(linger)
         return None
+
+    def max_wait(self, version: int, fetch: FetchRequest) -> float:
+        """The seconds that a fetch may wait. The idle limit spares a fetch that collects bytes."""
+        wait = fetch.max_wait_ms / 1000
+        if wait <= self._idle_limit:
+            return wait
+        is_limited = fetch.min_bytes <= 1 and may_shorten_wait(version)
+        return self._idle_limit if is_limited else min(wait, MAX_TIMEOUT)
 
     def _is_far(self, fetch: FetchRequest) -> bool:
         """Whether a follower in the client's rack may serve the client."""
@@ -402,7 +412,7 @@ class _DelayedFetch:
             self._timer = self._loop.call_later(left, self._expire)
         else:
             self._is_expired = True
-        self._joined_for = _max_wait(self._fetch) - left
+        self._joined_for = self._handler.max_wait(self._header.api_version, self._fetch) - left
         if coalesced is not None:
             self._coalesced, coalesced.head = coalesced, self
         self._read_later()
@@ -421,6 +431,7 @@ class _DelayedFetch:
     def _defer(self, slot: ResponseSlot) -> None:
         self._slot = slot
         slot.on_lost += (self._leave,)
+        slot.end_poll = self._end_wait if self._handler.has_short_waits else None
         self._began = self._loop.time()
         quiet = self._session.quiet
         if quiet is not None and quiet.fetching is self.fetched.wanted:
@@ -436,6 +447,9 @@ class _DelayedFetch:
 
     def session_left(self) -> None:
         """See `WaitingFetch`. A longer wait could miss records."""
+        self._end_wait()
+
+    def _end_wait(self) -> None:
         self._is_expired = True
         self._complete_soon()
 
@@ -448,6 +462,8 @@ class _DelayedFetch:
     def begin_in_steps(self, slot: ResponseSlot, reservation: Reservation | None = None) -> None:
         """Process the request in turns with other long requests."""
         self._defer(slot)
+        if reservation is not None:
+            self._connection.process_soon()  # a request may have arrived while this one was decoded
         self._read(self._watch_in_steps(slot, reservation))
 
     def continue_in_steps(self) -> None:
@@ -505,7 +521,7 @@ class _DelayedFetch:
         partitions wait for that response, and may have records.
         """
         listed = self._connection.session.listed_partitions
-        wait = _max_wait(self._fetch)
+        wait = self._handler.max_wait(self._header.api_version, self._fetch)
         if listed:
             quiet = [] if self._session.quiet is None else self._session.quiet.replicas()
             if not listed.issubset({partition.key for partition in (*self._watched, *quiet)}):
@@ -604,6 +620,7 @@ class _DelayedFetch:
         assert slot is not None
         coalesced, fetched = self._coalesced, self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
+            self._connection.session.fetches_with_records += fetched.size > 0
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
         elif coalesced is not None and coalesced.joined and fetched.is_enough and not fetched.is_urgent:
             self._coalesced = None

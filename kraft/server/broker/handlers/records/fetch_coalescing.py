@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import Protocol, cast
 
@@ -99,6 +99,7 @@ class FetchCoalescer:
         self._rights = context.rights if context.rights.enabled else None
         self._count = context.traffic.fetched
         self._now = context.clock.monotonic
+        self._has_short_waits = context.configuration.has_short_waits
         self._reads = reads
         self._read_alone = read_alone
         self._by_key: dict[Hashable, CoalescedFetches] = {}
@@ -125,12 +126,20 @@ class FetchCoalescer:
             return False
         slot = connection.defer(hold=True)
         slot.on_lost += (partial(coalesced.joined.pop, connection, None),)
+        if self._has_short_waits:
+            slot.end_poll = partial(self._end_wait, coalesced, connection)
         deadline = asyncio.get_running_loop().time() + max_wait
         asker = Request(connection, request.header, NO_BODY)
         coalesced.joined[connection] = JoinedFetch(asker, fetch, session, wanted, slot, deadline)
         if (linger := self.lingers.of(connection)) is not None:
             coalesced.head.linger(linger)
         return True
+
+    def _end_wait(self, coalesced: CoalescedFetches, connection: ClientConnection) -> None:
+        """Let a joined fetch read for itself and respond, while the head and the others go on waiting."""
+        if (joined := coalesced.joined.pop(connection, None)) is not None:
+            now = asyncio.get_running_loop().time()
+            self._read_alone(msgspec.structs.replace(joined, deadline=now), None)
 
     def respond(self, coalesced: CoalescedFetches, head: JoinedFetch, fetched: FetchResults) -> None:
         """Respond to the head and to all joined fetches with the head's results."""
@@ -148,8 +157,11 @@ class FetchCoalescer:
         else:
             self._close(coalesced)
 
-    def note_served(self, fetched: FetchResults, connections: Iterable[ClientConnection]) -> None:
-        """Count the connections that get these results towards a linger."""
+    def note_served(self, fetched: FetchResults, connections: Sequence[ClientConnection]) -> None:
+        """Count the connections that get these results towards a linger, and towards early responses."""
+        if fetched.size:
+            for connection in connections:
+                connection.session.fetches_with_records += 1
         if (partition := fetched.tailed_partition()) is not None:
             self.lingers.served(partition, connections)
 
