@@ -40,6 +40,7 @@ MEASURED = (
     "neighbours",
     "autopilot",
     "test_kit",
+    "suites",
     "large_restarts",
     "large_metadata",
     "metadata_commit",

@@ -23,8 +23,9 @@ def rendered(stored: Mapping[str, Result]) -> dict[Path, str]:
         of_machine = list(group)
         figures = [figure for name in of_machine for figure in stored[name].figures]
         full_tables.append(tables.markdown_tables(figures, of_machine, machine))
+    headline = summary.headline(stored["beside_kafka"], stored["suites"])
     written = {
-        FRONT_PAGE: f"{summary.headline(stored['beside_kafka'])}\n\n{summary.comparison(stored)}",
+        FRONT_PAGE: f"{headline}\n\n{summary.comparison(stored)}",
         USERS_PAGE: summary.markdown(stored),
         RESULTS_PAGE: "\n\n".join(full_tables),
     }

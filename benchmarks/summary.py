@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from benchmarks.figures import BEHIND, Figure, Other, shown
 from benchmarks.results import Result
@@ -25,6 +25,15 @@ class Table:
     rows: Mapping[str, str]
 
 
+SUITES = Table(
+    "Test suites under `dev`",
+    "suites",
+    {
+        f"50 small tests, {client}": f"50 small tests with the start: {client}"
+        for client in ("Java", "confluent-kafka", "kafka-python", "aiokafka", "kafkajs", "franz-go", "Sarama")
+    },
+)
+
 TABLES = (
     Table(
         "Start, memory and failover",
@@ -37,6 +46,7 @@ TABLES = (
             "after its leader is killed, median": "a producer's wait after its leader is killed",
         },
     ),
+    replace(SUITES, rows={**SUITES.rows, "KIP-848 group": "a second member joins a KIP-848 group"}),
     Table(
         "Tiered topics",
         "tiered_reads",
@@ -90,8 +100,8 @@ HEADLINE = Table(
 )
 
 
-def headline(result: Result) -> str:
-    """The table on the README's first screen, from the result of `beside_kafka`."""
+def headline(result: Result, suites: Result) -> str:
+    """The table on the README's first screen, from the results of `beside_kafka` and `suites`."""
     rows = _rows_of(HEADLINE, result)
     (kafka,) = {figure.beside[0].name for figure in rows.values()}
     lines = [
@@ -101,7 +111,20 @@ def headline(result: Result) -> str:
     for label, figure in rows.items():
         values = (figure.value, figure.beside[0].value)
         lines.append([label, *(value_cell(value, None, figure.unit, DIGITS) for value in values)])
-    return _joined(lines)
+    return _joined([*lines, _row_of_suites(suites, is_dated=suites.version != result.version)])
+
+
+def _row_of_suites(result: Result, *, is_dated: bool) -> list[str]:
+    """The range of the clients' times, and of the factors between the two products."""
+    times = [(each.value, each.beside[0].value or 0.0) for each in _rows_of(SUITES, result).values()]
+
+    def span(values: list[float]) -> str:
+        return f"{shown(min(values), DIGITS)} to {shown(max(values), DIGITS)}"
+
+    factors = span([theirs / own for own, theirs in times])
+    label = f"50 small tests in each of seven clients: {factors} times as fast"
+    own, theirs = (f"{span(list(each))} s" for each in zip(*times, strict=True))
+    return [label, f"{own} ({result.version})" if is_dated else own, theirs]
 
 
 def comparison(results: Mapping[str, Result]) -> str:

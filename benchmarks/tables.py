@@ -11,6 +11,7 @@ from benchmarks.figures import BEHIND, Figure, Spread, shown
 SUBJECTS = {
     "broker_loads": "Loads beside a warm Apache Kafka",
     "beside_kafka": "Beside Apache Kafka",
+    "suites": "Small test suites beside Apache Kafka",
     "cold_reads": "Beside a reader of cold records",
     "autopilot": "While the autopilot moves replicas",
     "paused_leader": "A paused leader",
