@@ -36,7 +36,8 @@ unexport PYTHONDONTWRITEBYTECODE
 	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
 	test-alone test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
-	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests
+	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests \
+	mutation
 
 help:
 	@echo 'make test           lint, types and the quick tests; .ci/run runs all that CI runs'
@@ -73,6 +74,11 @@ $(WITH)kerberos: $(RUNTIME)
 # One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
 $(VENV)/kafka-python-2: $(RUNTIME)
 	$(PIP) --upgrade --no-deps --target $@ kafka-python==2.2.15
+	touch $@
+
+# Only mutmut's operators are used. Its command needs a newer click than Faust allows.
+$(VENV)/mutmut: $(RUNTIME)
+	$(PIP) --upgrade --no-deps --target $@ mutmut==3.8.1 libcst==1.10.0
 	touch $@
 
 # The readers of Iceberg tables include DuckDB with its extensions, whose packages hold DuckDB at their version.
@@ -178,6 +184,10 @@ test-planted: $(WITH)test-full bytecode
 # New seeds of all simulations. ARGS="--for 5m --layer bucket" narrows the search.
 search: bytecode
 	$(BIN)/python -m chaos search --for 1h --jobs $(CORES) $(ARGS)
+
+# A random sample of mutants of the code that can cost a record; lists the survivors. ARGS=--help has the options.
+mutation: $(WITH)test $(VENV)/mutmut bytecode
+	PYTHONPATH=$(abspath $(VENV))/mutmut $(BIN)/python -m tests.mutation --jobs $(CORES) $(ARGS)
 
 # The console in a browser, the metrics in Prometheus, `kraft top` in a terminal, buckets on real servers, and Kerberos.
 test-tools: lint-console $(WITH)kerberos bytecode

@@ -1,0 +1,75 @@
+"""The code that can cost a record, and the tests that run against its mutants."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def _modules(folder: str, names: str) -> list[str]:
+    return [f"{folder}/{name}.py" for name in names.split()]
+
+
+AREAS = {
+    "Raft": [
+        *_modules("kraft/server/quorum", "change_rules driver proposals raft/*"),
+        *_modules("kraft/server/quorum/storage", "compaction journal repair snapshots stored synced_mark"),
+    ],
+    "the ISR and elections": [
+        *_modules("replication", "damaged_replicas isr leader leaderless partition"),
+        *_modules("metadata/controller/partitions", "best_copy election former_isr isr reported_logs"),
+        *_modules("kraft/server/broker/replication", "isr_updates"),
+    ],
+    "truncation": [
+        *_modules("logstore", "epochs gap_epochs truncation"),
+        *_modules("replication", "follower reused_epochs"),
+    ],
+    "recovery": _modules("logstore", "compaction/swap manifest recovery/* segments/walk"),
+    "durability": [
+        *_modules("logstore", "durability rolling"),
+        *_modules("replication", "sync_schedule"),
+        *_modules("kraft/server/broker/disks", "durability durable_starts log_syncs shortened_logs"),
+    ],
+    "producer state": _modules("logstore", "producers/*"),
+    "transactions": [
+        *_modules("coordinator/transaction", "*"),
+        *_modules("logstore", "segments/aborted"),
+        *_modules("kraft/server/broker/transactions", "marker_delivery markers verification"),
+    ],
+}
+"""Patterns of files."""
+
+TESTS = [
+    *_modules("tests/coordinator", "test_*"),
+    *_modules(
+        "tests/chaos",
+        "test_byte_sweep test_coordinator_doubts test_erased_batches test_later_incarnation"
+        " test_replication_transcripts test_serving_replicas test_stop_during_a_write test_syncs_in_threads",
+    ),
+    "tests/broker/coordination",
+    "tests/broker/disks",
+    "tests/broker/handlers",
+    "tests/broker/replication",
+    "tests/controller",
+    "tests/coordinator/transaction",
+    "tests/logstore",
+    "tests/metadata/controller",
+    "tests/quorum",
+    "tests/replication",
+]
+"""Patterns of files and folders. A mutant exists only in one process and its forks, so real nodes never see it."""
+
+TARGETS = ("test", "test-rest", "test-full")
+"""Only tests that CI runs count."""
+
+HISTORIES = {"quorum": 100, "replication": 24, "cluster": 12, "damage": 12, "disks": 2, "operations": 2}
+"""So many of CI's first seeds of each layer count as one test each."""
+
+
+def matching(patterns: list[str]) -> list[str]:
+    """The paths that the patterns match, relative to the repository. Each pattern must match."""
+    found = {pattern: sorted(ROOT.glob(pattern)) for pattern in patterns}
+    if unmatched := [pattern for pattern, paths in found.items() if not paths]:
+        raise FileNotFoundError(f"{__name__} names missing files: {unmatched}")
+    return [path.relative_to(ROOT).as_posix() for paths in found.values() for path in paths]
