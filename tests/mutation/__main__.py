@@ -28,6 +28,10 @@ from tests.mutation.trial import Trials, Verdict
 
 PATHS = {area: matching(patterns) for area, patterns in AREAS.items()}
 ALL_PATHS = [path for paths in PATHS.values() for path in paths]
+PYTEST_FLAGS = (
+    *("-qq", "--tb=line", "--capture=no", "-pno:randomly", "-pno:cacheprovider"),
+    "-Wignore::pytest.PytestAssertRewriteWarning",  # `kraft` has a plugin, and is imported before pytest starts
+)
 
 _inherited: dict[str, tuple[Trials, Mutant]] = {}
 """The work of the forked workers, which cannot be pickled."""
@@ -63,7 +67,9 @@ class Trying:
         gc.freeze()
         reaches = reach.recorded(self.options.folder / "reach.jsonl", tests, live, ALL_PATHS)
         with self.file.open("a") as output:
-            for count, verdict in enumerate(self._verdicts(Trials(tests, live, reaches, self.options.bound)), 1):
+            for count, verdict in enumerate(
+                self._verdicts(Trials(tests, live, reaches, self.options.bound)), 1
+            ):
                 print(json.dumps(dataclasses.asdict(verdict)), file=output, flush=True)
                 print(f"{count}/{len(self.mutants)} {verdict.mutant}: {verdict.caught_by or 'SURVIVES'}")
         return True
@@ -85,7 +91,11 @@ def _report(sample: list[Mutant], verdicts: dict[str, Verdict]) -> None:
     for mutant in sorted(survivors, key=lambda mutant: (mutant.path, mutant.statement[1])):
         verdict = verdicts[mutant.name]
         print(f"\n{mutant.name} {mutant.path}:{mutant.statement[1]} {mutant.function}", end=": ")
-        print(f"passes {verdict.passed} of the {verdict.reaching} tests that reach it", *mutant.edit, sep="\n    ")
+        print(
+            f"passes {verdict.passed} of the {verdict.reaching} tests that reach it",
+            *mutant.edit,
+            sep="\n    ",
+        )
     print()
     for area, paths in {**PATHS, "all": ALL_PATHS}.items():
         count, alive = (sum(mutant.path in paths for mutant in each) for each in (tried, survivors))
@@ -126,9 +136,8 @@ def main() -> int:
     if due and not options.list:
         with tempfile.TemporaryDirectory(prefix="mutation-") as temporary:
             tempfile.tempdir = temporary
-            flags = ["-qq", "--tb=line", "--capture=no", "-p", "no:randomly", "-p", "no:cacheprovider"]
             targets = [f"--target={target}" for target in TARGETS]
-            status = pytest.main([*flags, *targets, *matching(TESTS)], [Trying(due, options, file)])
+            status = pytest.main([*PYTEST_FLAGS, *targets, *matching(TESTS)], [Trying(due, options, file)])
     _report(sample, _latest_verdicts(file))
     return status
 

@@ -62,7 +62,7 @@ class Tests:
         sys.stdout.flush()
         if (pid := os.fork()) == 0:
             try:
-                os.setpgid(0, 0)
+                os.setsid()
                 prepare()
                 self._serve(limits, observe, writing)
             except BaseException:  # noqa: BLE001 - the root of a process
