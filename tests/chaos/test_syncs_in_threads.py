@@ -276,3 +276,24 @@ def catch_up_over_many_rolls() -> None:
 
 def test_a_follower_that_rolls_gets_each_record_once() -> None:
     in_a_child(catch_up_over_many_rolls)
+
+
+def save_a_start_that_followers_learn_late() -> None:
+    site = Site()
+    site.append(2)
+    site.all_logs("nothing is copied", lambda log: log.end_offset == 4)
+    replica, process = site.replica_on(site.leader), site._machines[site.leader].process
+    saved: list[bool] = []
+
+    async def save() -> None:
+        saved.append(await process.broker.context.durable_starts.save({replica: 2}, 0.0))
+
+    process.loop.call_soon(lambda: process.spawn(save()))
+    site._run_for(2.0)
+    assert saved == [], "no replica starts at that offset yet"
+    site.operate(partial(delete_records, site.leader, 2))
+    site._await("no retry", 5.0, lambda: saved == [True])
+
+
+def test_saving_a_start_is_retried_until_all_replicas_have_it() -> None:
+    in_a_child(save_a_start_that_followers_learn_late)

@@ -11,12 +11,13 @@ from msgspec.structs import replace
 
 from kafkawire.records import build_batch, stamp
 from logstore.changes import ChangeKind, ChangeQueue, run_job
-from logstore.checkpoints import read_epochs
+from logstore.checkpoints import LEADER_EPOCHS, read_epochs
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import StorageError, StorageFullError
+from logstore.disk.storage import DirectoryNames, StorageError, StorageFullError
 from logstore.epochs import EpochStart
 from logstore.log import Busy, Log
+from tests.rotten_logs import Replica
 from tests.served_logs import finish_changes, queued_jobs, serve, sync, when_ready
 
 CONFIG = LogConfig(segment_bytes=400, flush_messages=1, keeps_manifest=True, retention_ms=0)
@@ -300,3 +301,30 @@ def test_a_reader_finds_a_segment_that_a_thread_is_renaming(monkeypatch: pytest.
     monkeypatch.setattr(served.storage, "rename", rename_and_read)
     finish_changes(log)
     assert set(read) == {expected}
+
+
+@pytest.mark.parametrize("clean", [True, False])
+def test_a_start_syncs_unchanged_epochs_only_after_an_unclean_stop(clean: bool) -> None:
+    """After a failed sync the page cache looks intact. A clean stop proves that no sync has failed."""
+    replica = Replica(CONFIG)
+    replica.log.append_as_leader(batch_of(0), 0, 1)
+    replica.close_cleanly()
+    path = f"{replica.log.directory}/{LEADER_EPOCHS}"
+    before = replica.storage.stamp(path)
+    replica.open(clean=clean, recovery_point=1)
+    assert (replica.storage.stamp(path) == before) == clean
+
+
+def test_old_batches_go_durably_before_a_copy_begins_inside_a_batch() -> None:
+    """If the new segment's name were synced with the removal, a power loss could keep it beside old ones."""
+    served = ServedLog(1)
+    served.log.request_start(10)
+    finish_changes(served.log)
+    served.log.append_as_follower(copied_batch(9, 10))
+    synced = []
+    for job in queued_jobs(served.log):
+        run_job(job)
+        if isinstance(job, DirectoryNames):
+            segments = [name for name in served.storage.list("t-0") if name.endswith(".log")]
+            synced.append((segments, read_epochs(served.storage, "t-0")))
+    assert ([f"{10:020}.log"], []) in synced

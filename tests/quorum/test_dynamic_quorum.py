@@ -574,3 +574,10 @@ def test_a_reverted_voter_is_not_credited_with_the_entries_that_it_has_forgotten
     cluster.until(lambda: dict(leader.log.counted_entries())[node.node_id] <= end)
     cluster.until(lambda: node.records == [*RECORDS, b"x"])
     assert node.log.is_voter
+
+
+def test_a_stopped_node_refuses_a_change(dynamic):
+    leader = dynamic(1).leader()
+    leader.log.stop()
+    (refusal,) = ask(leader, "make_dynamic")
+    assert refusal.code is ErrorCode.NOT_LEADER_OR_FOLLOWER

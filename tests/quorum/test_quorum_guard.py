@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import cbor2
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from kraft.server.quorum.raft import guard
 from kraft.server.quorum.raft.guard import Admitted, ForeignMessage
+from kraft.server.quorum.raft.messages import CommittedEntry
 from kraft.server.quorum.storage.journal import Journal, Vote
 
 
@@ -164,3 +166,39 @@ def test_only_the_leader_of_the_term_accepts_a_proposal():
     assert guard.accepts_proposal(3, leading=3)
     assert not guard.accepts_proposal(3, leading=4)
     assert not guard.accepts_proposal(3, leading=None)
+
+
+@pytest.mark.parametrize(
+    ("own", "theirs", "leading", "has_forgotten"),
+    [
+        (None, None, 3, True),
+        (None, None, 4, False),
+        (None, None, None, False),
+        (None, 5, 3, False),
+        (5, None, None, True),
+        (5, 6, None, True),
+        (5, 5, None, False),
+        (5, 4, None, False),
+    ],
+)
+def test_who_must_have_had_an_entry(own, theirs, leading, has_forgotten):
+    """`own` and `theirs` are the indexes since which the nodes are the only voters."""
+    entries = CommittedEntry(7, 2, None, own), CommittedEntry(9, 3, None, theirs)
+    assert guard.has_forgotten(*entries, leading) == has_forgotten
+
+
+def test_a_follower_acknowledges_only_the_entries_that_a_message_covers(make_cluster):
+    """The rest of its log may stem from a deposed leader. To count that rest could commit a lost entry."""
+    cluster = make_cluster(3)
+    for record in (b"a", b"b"):
+        cluster.commit([record])
+    cluster.run(0.5)
+    leader = cluster.leader()
+    follower, replies = cluster.others(leader)[0], []
+    assert follower.log.log.last_index > 3
+    cluster.network.on_send = lambda _sender, _receiver, payload: replies.append(cbor2.loads(payload))
+
+    heartbeat = append(2, follower.log.log.term_at(2), [], term=leader.log.term)
+    follower.do(lambda: follower.log.receive(leader.node_id, heartbeat))
+
+    assert [(each["success"], each["next_node_idx"]) for each in replies] == [(True, 3)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import cbor2
 import pytest
 
 from kraft.server.quorum.commands import encode_batch
@@ -148,3 +149,29 @@ def test_the_majority_timeout_can_be_raised_with_the_election_timeout():
     assert tuned(2.4, 2.0).check_quorum_timeout == pytest.approx(2.0)
     assert tuned(1.2, 2.0).check_quorum_timeout == pytest.approx(1.0)
     assert tuned(2.4, 0.25).check_quorum_timeout == 0.25
+
+
+@pytest.mark.parametrize("others_reply", [True, False])
+def test_the_pieces_of_a_snapshot_go_out_in_rounds(make_cluster, others_reply):
+    cluster = make_cluster(
+        3, snapshot_interval_records=10, snapshot_piece_bytes=10, snapshot_pieces_per_round=2
+    )
+    leader = cluster.leader()
+    behind, other = cluster.others(leader)
+    behind.crash(power_lost=True)
+    for number in range(60):
+        cluster.commit([b"%03d" % number])
+    times = []
+
+    def note(_sender, _receiver, payload):
+        if cbor2.loads(payload).get("serialized"):
+            times.append(cluster.queue.time())
+
+    cluster.network.on_send = note
+    behind.start()
+    cluster.until(lambda: bool(times))
+    if not others_reply:
+        other.crash(power_lost=True)
+    cluster.until(lambda: behind.snapshots_seen == 1)
+    rounds = (times[-1] - times[0]) / QuorumConfig(1, (1,)).heartbeat_interval
+    assert 20 < len(times) <= 2 * (rounds + 2)

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
-from kraft.server.quorum.raft.messages import MAX_TERM, MalformedMessageError, parse
+from kraft.server.quorum.raft.messages import MAX_INDEX, MAX_TERM, MalformedMessageError, parse
 from tests.example_counts import scaled
 
 GOOD = {
@@ -175,3 +175,14 @@ def test_no_sequence_of_messages_raises_out_of_a_driver(make_cluster, messages, 
         cluster.node(1).do(lambda m=message: cluster.node(1).log.receive(2, m))
         cluster.run(0.001)
     assert cluster.node(1).log.term >= 0
+
+
+@pytest.mark.parametrize(("place", "highest"), [(3, MAX_INDEX), (4, MAX_TERM), (5, MAX_INDEX)])
+def test_the_numbers_of_a_piece_have_exact_limits(place, highest):
+    fields = [b"", False, False, 1, 0, 1]
+    parse(piece(*fields))
+    fields[place] = highest
+    parse(piece(*fields))
+    fields[place] += 1
+    with pytest.raises(MalformedMessageError):
+        parse(piece(*fields))

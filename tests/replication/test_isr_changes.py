@@ -10,6 +10,7 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from replication.isr import CommittedIsr, PendingExpand, PendingShrink
+from replication.leader import LeaderRole
 from tests.replication.conftest import LAG
 
 pytestmark = pytest.mark.usefixtures("both_protocols")
@@ -560,3 +561,27 @@ def test_a_silent_follower_stays_out_of_an_isr_below_the_minimum(make_bench: Cal
     bench.alter(1)
     bench.apply_metadata()
     assert bench.partition(1).high_watermark == 1
+
+
+@pytest.mark.parametrize("fetches", [True, False])
+def test_only_silent_followers_get_time_for_a_hand_over(fetches: bool) -> None:
+    """Followers that fetch, and fall behind, show that the leader's links work."""
+    leader = LeaderRole(1, 0, 0, CommittedIsr(ALL, 0), lambda _: 1)
+    leader.assign((1, 2, 3), now=0.0)
+    for follower in leader.followers.values() if fetches else ():
+        follower.fetched(0, 1, leader_end=5, now=LAG)
+    assert leader.proposes_to_remove(5, LAG + 1, LAG, hand_over_wait=LAG + 2) == fetches
+    assert fetches or leader.proposes_to_remove(5, LAG + 2, LAG, hand_over_wait=LAG + 2)
+
+
+@pytest.mark.parametrize(("offset", "committed"), [(10, 10), (9, 20)])
+def test_producers_wait_only_briefly_for_a_joining_follower_that_falls_behind(
+    offset: int, committed: int
+) -> None:
+    leader = LeaderRole(1, 0, 0, CommittedIsr(frozenset({1}), 0), lambda _: 1)
+    leader.assign((1, 2), now=0.0)
+    follower = leader.followers[2]
+    follower.fetched(0, 1, leader_end=0, now=0.0)
+    follower.fetched(0, 1, leader_end=10, now=1.0)
+    follower.fetched(offset, 1, leader_end=20, now=2.0)
+    assert leader.committed_end(20, now=3.0, lag=LAG, join_wait=0.5) == committed

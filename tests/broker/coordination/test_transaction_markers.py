@@ -302,3 +302,16 @@ async def test_a_partition_that_newer_metadata_lack_is_gone(
     (await brokers.asked.get()).set_result(None)
     assert await brokers.acknowledged.get() == decided(A)
     assert len(sender) == 0
+
+
+async def test_one_search_for_missing_partitions_runs_at_a_time(
+    sender: MarkerSender, brokers: Brokers, leaders: Leaders
+) -> None:
+    del leaders.leaders[A]
+    sender.deliver(INDEX, decided(A))
+    await brokers.asked.get()
+    sender.deliver(INDEX, decided(B, producer=10))
+    _, _, reply = await brokers.calls.get()
+    reply.set_result(ErrorCode.NONE)
+    await brokers.acknowledged.get()
+    assert brokers.asked.empty()

@@ -16,7 +16,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.server.broker.metadata.cache import MetadataCache
-from kraft.server.broker.transactions.verification import VERIFY, TransactionVerification
+from kraft.server.broker.transactions.verification import ADD_ATTEMPTS, VERIFY, TransactionVerification
 from kraft.server.transport import DEFAULT_LIMITS, CallResult, NodeServer, Peer
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -69,10 +69,8 @@ def produce(sequence: int) -> ProduceRequest:
     return ProduceRequest("copier", -1, 5000, [ProducePartition("orders", 0, batch)])
 
 
-def transactional_producer(
-    coordinator: Coordinator, *, begins_at_zero: bool = False
-) -> Callable[[int], ErrorCode]:
-    """Sends the batch of a sequence to a partition that does not know the producer."""
+def verifying(coordinator: Coordinator) -> tuple[TransactionVerification, Log]:
+    """The verification of a broker that has one partition, and that partition's log."""
     log = Log.open(MemoryStorage(random.Random(1)), "/data/orders-0", LogConfig(), now_ms=NOW_MS)
     partition = LocalReplica("orders", (b"id", 0), log, 1, ReplicationSettings(), PendingWork(lambda: None))
     verification = TransactionVerification(
@@ -84,6 +82,14 @@ def transactional_producer(
         MetadataCache(),
         topic_exists,
     )
+    return verification, log
+
+
+def transactional_producer(
+    coordinator: Coordinator, *, begins_at_zero: bool = False
+) -> Callable[[int], ErrorCode]:
+    """Sends the batch of a sequence to a partition that does not know the producer."""
+    verification, log = verifying(coordinator)
 
     def send(sequence: int) -> ErrorCode:
         request = produce(sequence)
@@ -292,3 +298,25 @@ async def test_a_producer_may_retry_until_the_coordinator_knows_the_broker():
     )
     checks = verification.begin_all(produce(0), lambda _: True, begins_at_zero=False)
     assert await verification.verify("copier", checks) == {("orders", 0): ErrorCode.NETWORK_EXCEPTION}
+
+
+class Completing(Coordinator):
+    """Refuses to add a partition `busy` times, because the previous transaction is not complete."""
+
+    leader = 1
+
+    def __init__(self, busy: int) -> None:
+        self.busy = busy
+
+    async def add_partitions(self, _: AddPartitions) -> None:
+        if self.busy:
+            self.busy -= 1
+            raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
+
+
+@pytest.mark.parametrize("busy", [ADD_ATTEMPTS - 1, ADD_ATTEMPTS])
+async def test_the_attempts_to_add_a_partition_are_bounded(busy: int) -> None:
+    verification, _ = verifying(Completing(busy))
+    checks = verification.begin_all(produce(0), lambda _: True, begins_at_zero=True)
+    refused = await verification.add("copier", checks)
+    assert refused == ({("orders", 0): ErrorCode.CONCURRENT_TRANSACTIONS} if busy == ADD_ATTEMPTS else {})

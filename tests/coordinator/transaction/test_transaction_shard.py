@@ -572,3 +572,12 @@ def test_a_check_for_expiry_takes_a_step_only_for_each_id_that_is_old() -> None:
     week_ms = 7 * 24 * HOUR
     assert list(desk.shard.tick(desk.now + 7200, NOW_MS + week_ms - 1)) == []
     assert len(list(desk.shard.tick(desk.now + 14_400, NOW_MS + week_ms + 1))) == 2
+
+
+def test_a_tombstone_also_ends_a_prepared_transaction(desk: Desk) -> None:
+    """A compacted log may lack the record that completed the transaction."""
+    producer = desk.init(spare=5)
+    desk.add(producer, P0)
+    assert desk.end(producer, COMMIT) is not None
+    desk.log.append(LogRecord(encode_key("pay"), None))
+    assert desk.restart() == []

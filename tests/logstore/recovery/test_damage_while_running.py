@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.storage import StorageError
 from logstore.log import Log
 from logstore.moving import ShortSegmentError
+from logstore.segments.slices import EMPTY_SLICE
 from logstore.steps import guarded, run
 from tests.rotten_logs import (
     COMPACTED,
@@ -19,6 +22,7 @@ from tests.rotten_logs import (
     WITH_ENTRIES,
     DoAll,
     Replica,
+    answer,
     append,
     batches_of,
     filled,
@@ -198,3 +202,31 @@ def test_damage_costs_only_its_range(do_all: DoAll, config: LogConfig, byte: int
     }
     log.request_start(second + 1)
     assert log.integrity.ranges == []
+
+
+def test_a_repair_pauses_after_each_batch(do_all: DoAll) -> None:
+    harmed, healthy = running(replace(SMALL, segment_bytes=1 << 20))
+    harm(harmed, "flip", 0)
+    harmed.log.integrity.mark_all_unchecked()
+    verify_all(harmed.log, do_all)
+    steps: list[int] = []
+    assert answer(
+        harmed.log.repair_segment(0, 1 << 20), [healthy.log], lambda work: steps.append(do_all(work))
+    )
+    assert steps[0] > harmed.log.end_offset
+
+
+def test_a_fruitless_repair_forgets_a_failed_read_of_an_intact_batch(do_all: DoAll) -> None:
+    harmed, _ = running()
+    harm(harmed, "flip", 0)
+    harmed.log.integrity.unreadable(2)
+    assert not repair(harmed.log, [], do_all)
+    assert 2 in readable(harmed.log)
+
+
+def test_a_verified_read_that_begins_inside_a_batch_is_marked_as_old() -> None:
+    """The shell sends only fresh records without a look at the page cache."""
+    log = Replica().log
+    log.append_as_leader(build_batch([(NOW_MS, None, b"value")] * 2), 0, NOW_MS)
+    found = log.integrity.confirm(EMPTY_SLICE, 1, up_to=2)
+    assert (found.next_offset, found.is_old) == (2, True)

@@ -110,3 +110,22 @@ def test_an_outdated_checkpoint_changes_no_recovery(seed: int) -> None:
             case choice:
                 write(log, epoch, LARGE_BATCH if choice == 5 else 1)
         assert recovered_state(replica) == recovered_state(replica, without=RECOVERY_CHECKPOINT), step
+
+
+class ReplacementWatch(MemoryStorage):
+    replaced: tuple[str, ...] = ()
+
+    def rename(self, old: str, new: str) -> None:
+        if self.exists(new):
+            self.replaced += (new.rpartition("/")[2],)
+        super().rename(old, new)
+
+
+def test_a_checkpoint_is_never_renamed_onto_its_predecessor() -> None:
+    """ext4 would write the new file to the disk at once."""
+    storage = ReplacementWatch(random.Random(1))
+    log = Replica(CONFIG, storage).log
+    for _ in range(4 * INTERVAL):
+        write(log, 0)
+    assert RECOVERY_CHECKPOINT in storage.list(DIRECTORY)
+    assert RECOVERY_CHECKPOINT not in storage.replaced

@@ -14,7 +14,10 @@ from metadata.controller.commands.all_commands import (
     ShortenedLog,
     UnregisterBroker,
 )
+from metadata.controller.decision import TopicRules
 from metadata.controller.partitions.best_copy import BRIEF_WAIT, best_log
+from metadata.controller.partitions.election import Change, change_partition
+from metadata.controller.partitions.former_isr import Brokers
 from metadata.image import PartitionImage
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.log_ends import EpochStart, LogEnd
@@ -195,3 +198,19 @@ def test_a_marker_from_before_the_last_start_proves_an_older_copy(cluster):
         replies.append(cluster.ask(cluster.registration(1, previous=previous)))
         cluster.epochs[1] = replies[-1].broker_epoch
     assert [each.is_older_copy for each in replies] == [False, True, False]
+
+
+def test_a_report_of_a_partition_that_does_not_exist_is_ignored(cluster):
+    """The topic may have been deleted, or the metadata restored from before its growth."""
+    all_die(cluster, 1)
+    start(cluster, 3)
+    beyond = log_of("00")._replace(topic_id=cluster.image.topics.by_name["t"].topic_id, partition=1)
+    cluster.ask(BrokerHeartbeat(3, cluster.epochs[3], cluster.image.offset, log_ends=(log_of("0"), beyond)))
+    assert not cluster.partition().has_leader
+
+
+def test_a_failed_log_directory_stays_offline_through_an_election_from_outside_the_isr():
+    partition = PartitionImage((1, 2, 3), (), NO_LEADER, 5, 5, elr=(2, 3), offline=(3,))
+    brokers = Brokers({}, lambda _: True, 0)
+    record = change_partition(NO_TOPIC, 0, partition, Change(()), TopicRules(3, unclean=False), brokers)
+    assert (record.leader, record.offline_replicas) == (2, None)
