@@ -22,6 +22,7 @@ from logstore.log import Log, LogAppendInfo, Origin
 from logstore.producers import producers as producers_module
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerState, ProducerStates
+from logstore.producers.replay import replay_range
 from logstore.steps import run
 from tests.builds import needs_source_of
 
@@ -386,3 +387,14 @@ def test_a_check_for_expiry_costs_no_more_with_more_idle_producers() -> None:
     Counted.looks = 0
     assert producers.expire(ProducerExpiry(NOW_MS + 5001, 5000)) == 2
     assert Counted.looks < 10
+
+
+@pytest.mark.parametrize(("start", "end"), [(0, 4), (1, 3), (2, 2), (3, 4)])
+def test_a_replay_applies_exactly_the_batches_of_its_range(open_log: OpenLog, start: int, end: int) -> None:
+    log = open_log()
+    for offset in range(4):
+        batch = build_batch([(NOW_MS, None, b"v")], producer_id=offset, producer_epoch=0, base_sequence=0)
+        log.append_as_leader(batch, 0, NOW_MS)
+    content, states = log._content, ProducerStates()
+    run(replay_range(states, content.segments.all, content.facts, start, end, content.producer_expiry))
+    assert sorted(state.producer_id for state in states) == list(range(start, end))

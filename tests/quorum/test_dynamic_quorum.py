@@ -15,7 +15,7 @@ from kraft.server.quorum import change_rules
 from kraft.server.quorum.identity import SENDER, STAMP, RevertedError
 from kraft.server.quorum.recovery import RecoveryError, plan_recovery, recover
 from kraft.server.quorum.storage.repair import ASIDE, KEPT_ASIDE
-from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE, QuorumStore
 from kraft.server.quorum.storage.synced_mark import MARK_FILE
 from kraft.server.quorum.voter_set import Voter, VoterSet, decode_voters, encode_voters
 from logstore.disk.storage import StorageError
@@ -581,3 +581,52 @@ def test_a_stopped_node_refuses_a_change(dynamic):
     leader.log.stop()
     (refusal,) = ask(leader, "make_dynamic")
     assert refusal.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+def test_a_voter_that_has_lost_its_identity_supersedes_nobody(dynamic):
+    cluster = dynamic(3)
+    node = cluster.others(cluster.leader())[0]
+    stop(node)
+    for path in (f"{JOURNAL}/{STATE_FILE}", f"{DIRECTORY}/{MEMBER_FILE}"):
+        node.storage.write_text_atomically(path, "rot")
+    node.start()
+    show_the_way(cluster, node)
+    assert node.log.generation == 0
+    cluster.commit([b"x"])
+    cluster.until(lambda: node.records == [*RECORDS, b"x"])
+
+
+def test_a_start_restores_the_second_copy_of_the_identity(dynamic):
+    node, path = dynamic(1).node(1), f"{DIRECTORY}/{MEMBER_FILE}"
+    stop(node)
+    text = node.storage.read_text(path)
+    node.storage.remove(path)
+    QuorumStore.open(node.storage, DIRECTORY, max_entry_bytes=4096, now_ms=0).close()
+    assert node.storage.read_text(path) == text is not None
+
+
+@pytest.mark.parametrize("has_committed", [True, False])
+def test_only_a_later_generation_that_has_committed_supersedes(dynamic, has_committed):
+    cluster, sent = dynamic(2), {}
+    cluster.network.on_send = lambda sender, _, payload: sent.update({sender: cbor2.loads(payload)})
+    cluster.commit([b"x"])
+    message, node = sent[1], cluster.node(2)
+    message[SENDER][0], message[STAMP][2] = 1, has_committed
+    node.do(partial(node.log.receive, 1, message))
+    cluster.run(0.5)
+    assert node.is_superseded == has_committed
+
+
+def test_the_pre_vote_of_a_new_disk_starts_no_election(dynamic):
+    cluster = dynamic(3)
+    leader = cluster.leader()
+    replaced, other = cluster.others(leader)
+    stop(replaced)
+    replaced.replace_disk()
+    replaced.start(())
+    show_the_way(cluster, replaced)
+    cluster.until(lambda: replaced.records == RECORDS)
+    term = other.log.term
+    stop(leader)
+    cluster.run(5.0)
+    assert other.log.term == term

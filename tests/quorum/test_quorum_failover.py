@@ -231,3 +231,14 @@ def test_a_vote_that_is_repeated_counts_once(make_cluster):
     for node in cluster.nodes:
         node.received = arrives[node.node_id]
     cluster.commit([b"a"])
+
+
+def test_each_election_is_counted(make_cluster):
+    cluster = make_cluster(3)
+    for _ in range(5):
+        leader = cluster.leader()
+        cluster.isolate(leader.node_id)
+        cluster.run(2.0)
+        cluster.network.heal_all()
+        cluster.run(2.0)
+    assert sum(node.log.counters.elections for node in cluster.nodes) >= cluster.leader().log.term > 5

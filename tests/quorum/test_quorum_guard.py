@@ -11,6 +11,7 @@ from kraft.server.quorum.raft import guard
 from kraft.server.quorum.raft.guard import Admitted, ForeignMessage
 from kraft.server.quorum.raft.messages import CommittedEntry
 from kraft.server.quorum.storage.journal import Journal, Vote
+from logstore.invariants import ViolatedInvariantError
 
 
 def journal_of(terms, first=1):
@@ -202,3 +203,41 @@ def test_a_follower_acknowledges_only_the_entries_that_a_message_covers(make_clu
     follower.do(lambda: follower.log.receive(leader.node_id, heartbeat))
 
     assert [(each["success"], each["next_node_idx"]) for each in replies] == [(True, 3)]
+
+
+def test_each_proposal_at_a_wrong_offset_is_skipped_and_counted(make_cluster):
+    cluster = make_cluster(1)
+    leader, outcomes = cluster.leader(), []
+    for _ in range(2):
+        leader.do(lambda: leader.log.propose(leader.log.term, 7, [b"a"], outcomes.append))
+    cluster.until(lambda: len(outcomes) == 2)
+    assert (leader.records, leader.log.counters.skipped_entries) == ([], 2)
+
+
+@pytest.mark.parametrize("size", [2, 3, 4])
+def test_a_commit_without_a_majority_violates_an_invariant(make_cluster, size):
+    cluster = make_cluster(size)
+    leader = cluster.leader()
+    for node in cluster.others(leader)[size // 2 - 1 :]:
+        node.crash(power_lost=False)
+    cluster.propose(leader, [b"a"])
+    cluster.run(0.1)
+    with pytest.raises(ViolatedInvariantError, match="majority"):
+        leader.log._raft._check_commit(leader.log.log.last_index)
+
+
+def test_a_follower_that_is_always_a_little_behind_counts_as_caught_up_a_little_earlier(make_cluster):
+    cluster = make_cluster(3)
+    cluster.commit([b"a"])
+    cluster.run(0.5)
+    leader = cluster.leader()
+    peer, times = cluster.others(leader)[0].node_id, []
+    cluster.isolate(peer)
+    for _ in range(3):
+        reply = {"term": leader.log.term, "next_node_idx": leader.log.log.last_index + 1}
+        cluster.commit([b"b"])
+        times.append(cluster.queue.time())
+        leader.log.receive(peer, {"type": "next_node_idx", "success": True, "reset": False, **reply})
+    assert leader.log._reception.caught_up_at(peer) == pytest.approx(
+        times[-2] + leader.log._clock() - times[-1]
+    )

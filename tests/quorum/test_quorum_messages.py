@@ -186,3 +186,13 @@ def test_the_numbers_of_a_piece_have_exact_limits(place, highest):
     fields[place] += 1
     with pytest.raises(MalformedMessageError):
         parse(piece(*fields))
+
+
+def test_each_corrupt_snapshot_is_counted_and_none_is_installed(make_cluster):
+    cluster = make_cluster(3)
+    leader = cluster.leader()
+    follower = cluster.others(leader)[0]
+    for _ in range(2):
+        follower.log.receive(leader.node_id, piece(b"rot", True, True, 7, 1, 0) | {"term": leader.log.term})
+    cluster.commit([b"a"])
+    assert (follower.log.counters.malformed_messages, follower.snapshots_seen) == (2, 0)

@@ -294,3 +294,18 @@ def test_segments_that_a_snapshot_covers_are_deleted(storage, monkeypatch):
     assert used[-1] <= max(used[:3])
     storage.crash()
     assert open_store(storage).entries == journal[:]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_entries_that_outlast_a_failed_sync_are_written_again(seed):
+    """The page cache still has them, but no later sync would take them to the disk."""
+    storage = PowerLossStorage(random.Random(seed))
+    store, journal = filled(storage)
+    journal.add(b"\x00late", 4, 2)
+    storage.fail_syncs(path=".log")
+    with pytest.raises(StorageError):
+        store.apply(journal.take())
+    storage.kill()
+    found = open_store(storage).entries
+    storage.crash()
+    assert open_store(storage).entries == found

@@ -235,3 +235,11 @@ def test_a_reply_of_a_later_epoch_is_asked_for_again_after_a_pause(bench: Any) -
     bench.now += LAST_RETRY_AFTER
     bench.fetch(2, 1)
     assert bench.partition(2).log.end_offset == 1
+
+
+def test_nothing_is_set_aside_at_the_log_end(bench) -> None:
+    bench.produce(1)
+    bench.fetch(2, 1)
+    for offset in (1, 0, 0):
+        assert bench.partition(2).set_aside(offset) is None
+    assert bench.brokers[2].kept == [range(1)]

@@ -336,3 +336,14 @@ def test_a_leader_stays_the_same_over_changes_of_its_isr(bench: Any) -> None:
     bench.apply_metadata()
     assert bench.partition(1).role is role
     assert role.isr.maximal == {1, 2}
+
+
+def test_a_leader_serves_no_record_that_a_missed_cleaning_may_have_erased(bench, refused) -> None:
+    for _ in range(3):
+        bench.produce(1)
+    for follower in (2, 3):
+        bench.fetch(follower, 1, times=2)
+    leader = bench.partition(1)
+    leader.log.compaction.catch_up_to(2, 0)
+    assert refused(leader.read, 1, 1000) is ErrorCode.KAFKA_STORAGE_ERROR
+    assert leader.read(2, 1000).records.next_offset == 3

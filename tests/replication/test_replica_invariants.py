@@ -30,3 +30,11 @@ def test_a_leader_does_not_act_as_a_follower(
         act(leader)
     assert seen == [raised.value]
     assert (bench.log_of(1), leader.high_watermark) == (before, 0)
+
+
+def test_a_barred_log_does_not_lead(bench: Bench) -> None:
+    replica = bench.partition(2)
+    replica.log.producers.incomplete = True
+    with pytest.raises(ViolatedInvariantError, match="barred"):
+        replica._set_role(bench.leader(1))
+    assert replica.role is not bench.leader(1)

@@ -13,9 +13,10 @@ from coordinator.transaction.marker_queue import Marker
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kraft.process.clock import Clock
-from kraft.server.broker.transactions.markers import MarkerWriter
+from kraft.server.broker.transactions.markers import COMMIT_TIMEOUT, MarkerWriter
 from metadata.image import CONSUMER_OFFSETS
 from replication.replicas import Replicas
+from tests.replication.conftest import WALL_MS, Bench
 
 
 class AllLocal:
@@ -72,3 +73,28 @@ async def test_the_markers_of_a_large_transaction_are_written_in_steps(make_repl
     await asyncio.sleep(0)
     assert 0 < replica.partition.log.end_offset < 300
     assert await writing == [[ErrorCode.NONE] * 300]
+
+
+def begin_marker(bench: Bench) -> Any:
+    clock: Any = SimpleNamespace(monotonic=lambda: bench.now, wall_ms=lambda: WALL_MS)
+    writer = MarkerWriter(bench.brokers[1].replicas, Refusing(ErrorCode.NOT_COORDINATOR), clock, pytest.fail)
+    return writer.begin([Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, (("t", 0),))])
+
+
+async def test_a_marker_that_is_committed_at_once_needs_no_task() -> None:
+    bench = Bench()
+    bench.create((1,))
+    assert begin_marker(bench) == [[ErrorCode.NONE]]
+
+
+@pytest.mark.parametrize(
+    ("waited", "code"),
+    [(COMMIT_TIMEOUT - 1, ErrorCode.NONE), (COMMIT_TIMEOUT + 1, ErrorCode.REQUEST_TIMED_OUT)],
+)
+async def test_a_marker_waits_for_its_followers_until_the_timeout(waited: float, code: ErrorCode) -> None:
+    bench = Bench()
+    bench.create((1, 2))
+    written, leader = begin_marker(bench), bench.partition(1)
+    leader.purgatory.expire(leader, bench.now + waited)
+    bench.fetch(2, 1, times=2)
+    assert await written == [[code]]

@@ -16,7 +16,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.config import LogConfig
 from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
-from logstore.manifest import MANIFEST, ListedSegment, Listing, read_manifest
+from logstore.manifest import MANIFEST, ListedSegment, Listing, marked_first, read_manifest
 from logstore.rolling import roll
 from logstore.steps import run
 from tests.example_counts import stride
@@ -445,3 +445,32 @@ def test_a_roll_lists_only_the_segment_that_it_closes(monkeypatch) -> None:
             append(replica.log, 0, 9)
     assert len(listed) == 5
     assert read_manifest(replica.storage, DIRECTORY) == Listing.of(0, replica.log.view.segments, None, 0)
+
+
+def test_records_written_after_a_truncation_below_the_log_start_outlast_a_restart() -> None:
+    replica = Replica(LISTED)
+    for _ in range(4):
+        append(replica.log, 0, 0)
+    replica.log.request_start(3)
+    replica.log.truncate_to(1)
+    for _ in range(3):
+        append(replica.log, 0, 1)
+    written = batches_of(replica.log)
+    assert len(written) == 3
+    assert batches_of(stop(replica, "killed after a sync")()) == written
+
+
+def test_the_mark_never_lies_before_the_first_segment_while_a_log_is_emptied() -> None:
+    """Without a manifest, the segments between the two would count as lost."""
+    for operations in itertools.count():
+        (replica,) = filled(LISTED, storage=PowerLossStorage(random.Random(1)))
+        replica.storage.lose_power_after(operations)
+        is_done = False
+        with contextlib.suppress(PowerLossError):
+            replica.log.reset_to(100)
+            is_done = True
+        replica.storage.kill()
+        first = min((int(path[-24:-4]) for path in replica.segments()), default=0)
+        assert marked_first(replica.storage.list(DIRECTORY)) >= first, operations
+        if is_done:
+            break

@@ -230,3 +230,13 @@ def test_a_verified_read_that_begins_inside_a_batch_is_marked_as_old() -> None:
     log.append_as_leader(build_batch([(NOW_MS, None, b"value")] * 2), 0, NOW_MS)
     found = log.integrity.confirm(EMPTY_SLICE, 1, up_to=2)
     assert (found.next_offset, found.is_old) == (2, True)
+
+
+def test_a_read_ends_right_before_a_base_offset_that_the_next_batch_refutes() -> None:
+    replica = Replica(replace(COMPACTED, segment_bytes=1 << 20))
+    for _ in range(10):
+        append(replica.log, 0, 0)
+    replica.close_cleanly()
+    replica.storage.open(*replica.segments()).write_at(3 * replica.log.size // 10, (5).to_bytes(8))
+    replica.reopen()
+    assert replica.log.read(0, 1 << 20, up_to=10).next_offset == 3

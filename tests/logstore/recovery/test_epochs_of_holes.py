@@ -6,12 +6,25 @@ import pytest
 
 from kafkawire.records import build_batch, read_header, stamp
 from logstore.checkpoints import LEADER_EPOCHS
+from logstore.disk.files import read_whole
 from logstore.epochs import EpochCache, EpochStart
 from logstore.recovery.repair import Wanted
 from logstore.recovery.state import EpochsOfBatches
 from logstore.segments.damage import Damage
 from logstore.segments.walk import Batch, LogFacts
-from tests.rotten_logs import DIRECTORY, NOW_MS, Replica, append, verify_all
+from tests.rotten_logs import (
+    COMPACTED,
+    DIRECTORY,
+    NOW_MS,
+    SMALL,
+    Replica,
+    answer,
+    append,
+    batches_of,
+    filled,
+    rot,
+    verify_all,
+)
 
 
 def derived(log: str, saved: str = "", *, start: int = 0, synced: int = 100) -> tuple[str, bool]:
@@ -61,3 +74,41 @@ def test_only_a_source_with_the_epoch_behind_a_hole_may_fill_it(do_all, epochs: 
         else:
             do_all([step])
     assert proofs == {(3, 2)}
+
+
+def test_an_unsynced_segment_cannot_begin_with_a_lower_epoch() -> None:
+    """No checksum covers a batch's epoch."""
+    replica = Replica()
+    for _ in range(8):
+        append(replica.log, 0, 3)
+    second = replica.log.view.segments[1].base_offset
+    replica.storage.kill()
+    epoch = replica.storage.open(replica.segments()[1])
+    epoch.write_at(12, (2).to_bytes(4))
+    assert replica.open().end_offset == second
+
+
+def test_the_placeholder_of_a_compacted_range_has_the_epoch_of_its_own_offset(do_all) -> None:
+    replica = Replica(COMPACTED)
+    while replica.log.segment_count < 2:
+        append(replica.log, 0, replica.log.end_offset)
+    rot(replica, replica.segments()[0], 70)
+    log = replica.log
+    verify_all(log, do_all)
+    for step in log.replace_compacted(1000):
+        if isinstance(step, Wanted):
+            assert step.offer(b"")
+        else:
+            do_all([step])
+    headers = [read_header(batch) for batch in batches_of(log)]
+    assert [each.partition_leader_epoch for each in headers] == [log.end_offset - 2, log.end_offset - 1]
+
+
+def test_the_placeholder_of_deleted_records_ends_with_its_segment(do_all) -> None:
+    (replica,) = filled(SMALL)
+    rot(replica, replica.segments()[0], 70)
+    log, end = replica.log, replica.log.view.segments[1].base_offset
+    verify_all(log, do_all)
+    log.request_start(end)
+    assert answer(log.repair_segment(0, 1000), [], do_all)
+    assert read_header(read_whole(replica.storage, replica.segments()[0])).next_offset == end

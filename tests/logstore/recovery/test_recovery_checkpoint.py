@@ -129,3 +129,25 @@ def test_a_checkpoint_is_never_renamed_onto_its_predecessor() -> None:
         write(log, 0)
     assert RECOVERY_CHECKPOINT in storage.list(DIRECTORY)
     assert RECOVERY_CHECKPOINT not in storage.replaced
+
+
+@pytest.mark.parametrize("change", ["truncation", "roll"])
+def test_checkpoints_go_on_saving_work_after_a_change(change: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    replica = Replica(CONFIG)
+    log = replica.log
+    for _ in range(2):
+        write(log, 0)
+    if change == "roll":
+        roll(log._content)
+    else:
+        log.truncate_to(1)
+    write(log, 0)
+    log.sync()
+    for _ in range(5 * INTERVAL):
+        write(log, 0)
+    if change == "roll":
+        roll(log._content)
+    noted, note = [], Segment.note
+    monkeypatch.setattr(Segment, "note", lambda *arguments: noted.append(note(*arguments)))
+    assert replica.open(recovery_point=log.recovery_point).end_offset == log.end_offset
+    assert len(noted) <= INTERVAL

@@ -10,18 +10,21 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
+from chaos.simulation.disk import PowerLossStorage
 from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch, read_header, stamp
 from logstore.checkpoints import read_epochs
 from logstore.config import LogConfig
-from logstore.disk.files import LOG, OFFSET_INDEX, path_of
+from logstore.disk.files import ENTRIES, LOG, OFFSET_INDEX, path_of
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage, Storage
 from logstore.log import Log, LogAppendInfo
 from logstore.recovery import summary as summaries
 from logstore.recovery.summary import LogSummary
 from logstore.segments import segment_files
+from tests.rotten_logs import WITH_ENTRIES, filled
 
 NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(segment_bytes=1500, index_interval_bytes=200, retention_ms=-1)
@@ -276,3 +279,41 @@ def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.
         assert active.path in Path("/proc/self/maps").read_text(), "the kernel may forget a failed write"
     log.close(clean=False)
     assert directory not in Path("/proc/self/maps").read_text()
+
+
+def test_a_restored_log_knows_the_aborted_transactions_of_a_small_segment() -> None:
+    (replica,) = filled(replace(CONFIG, segment_bytes=1 << 20))
+    aborted = replica.log.aborted_transactions(0, replica.log.end_offset)
+    log = restored(replica.storage, close(replica.log))
+    assert log.aborted_transactions(0, log.end_offset) == aborted != []
+
+
+def test_a_barred_log_has_no_summary() -> None:
+    """A summary cannot say that the producers are incomplete, so the log would lead without them."""
+    (replica,) = filled(replace(CONFIG, segment_bytes=1 << 20))
+    replica.log.sync()
+    replica.storage.flip_bit(*replica.segments(), 8 * 70)
+    log = replica.open(recovery_point=replica.log.end_offset)
+    assert log.is_barred
+    assert close(log) is None
+
+
+def test_a_log_with_too_many_producers_has_no_summary(open_log) -> None:
+    log = open_log(config=CONFIG)
+    for producer_id in range(summaries.MAX_PRODUCERS + 1):
+        append(log, producer_id=producer_id, producer_epoch=0, base_sequence=0)
+    assert close(log) is None
+
+
+@pytest.mark.parametrize("small", [0, 1 << 20], ids=["indexes in files", "indexes in the summary"])
+def test_a_power_loss_changes_no_segment_file_of_a_summarized_log(
+    small: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(summaries, "SMALL_SEGMENT", small)
+    for seed in range(5):
+        storage = PowerLossStorage(random.Random(seed))
+        (replica,) = filled(WITH_ENTRIES, storage=storage)
+        assert close(replica.log) is not None
+        kept = {path: data for path, data in storage.contents().items() if path.endswith((LOG, ENTRIES))}
+        storage.crash()
+        assert kept.items() <= storage.contents().items()

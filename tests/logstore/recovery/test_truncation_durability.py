@@ -9,6 +9,7 @@ import pytest
 from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
+from logstore.disk.storage import DirectoryNames
 from logstore.log import Log
 from tests.rotten_logs import Replica, append
 
@@ -49,3 +50,13 @@ def test_a_removed_torn_write_does_not_cost_later_synced_segments() -> None:
         replica.close_cleanly()
         replica.storage.crash()
         assert replica.open(recovery_point=1).end_offset == 2
+
+
+def test_the_next_sync_covers_the_removal_of_a_truncations_snapshots() -> None:
+    """Below the recovery point, a snapshot that a power loss has restored would pass for the new batches'."""
+    log = Replica().log
+    for _ in range(2):
+        append(log, 0, 0)
+    log.sync()
+    log.truncate_to(1)
+    assert DirectoryNames in map(type, log.files_to_sync())

@@ -214,3 +214,9 @@ def test_a_failed_log_directory_stays_offline_through_an_election_from_outside_t
     brokers = Brokers({}, lambda _: True, 0)
     record = change_partition(NO_TOPIC, 0, partition, Change(()), TopicRules(3, unclean=False), brokers)
     assert (record.leader, record.offline_replicas) == (2, None)
+
+
+def test_no_replica_passes_for_the_last_copy_if_no_former_member_is_known():
+    partition = PartitionImage((1, 2), (), NO_LEADER, 5, 5)
+    brokers = Brokers({}, lambda _: True, 0)
+    assert change_partition(NO_TOPIC, 0, partition, Change(()), TopicRules(1, unclean=False), brokers) is None
