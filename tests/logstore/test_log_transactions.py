@@ -15,6 +15,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
 from logstore.producers.producers import ProducerState, ProducerStates
+from logstore.segments.aborted import AbortedTransaction, AbortedTransactions, stored_from
 from tests.example_counts import scaled
 
 OpenLog = Callable[..., Log]
@@ -248,3 +249,11 @@ def test_a_missing_transaction_index_is_rebuilt(
     memory.open(index.replace(".txnindex", ".txncrc")).truncate(checksum_bytes)
     log = open_log(segment_bytes=300, clean=True)
     assert log.aborted_transactions(0, 8) == [(7, start) for start in range(0, 8, 2)]
+
+
+@pytest.mark.parametrize("offset", range(8))
+def test_an_index_gives_the_same_transactions_from_its_bytes(offset: int) -> None:
+    index = AbortedTransactions()
+    for fields in ((7, 0, 2, 1), (8, 1, 5, 6)):
+        index.append(AbortedTransaction(*fields))
+    assert list(stored_from(index.encode(), offset)) == list(index.decided_from(offset))

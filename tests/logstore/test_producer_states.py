@@ -23,6 +23,7 @@ from logstore.producers import producers as producers_module
 from logstore.producers.expiry import ProducerExpiry
 from logstore.producers.producers import ProducerState, ProducerStates
 from logstore.producers.replay import replay_range
+from logstore.producers.snapshots import SnapshotFiles
 from logstore.steps import run
 from tests.builds import needs_source_of
 
@@ -398,3 +399,43 @@ def test_a_replay_applies_exactly_the_batches_of_its_range(open_log: OpenLog, st
     content, states = log._content, ProducerStates()
     run(replay_range(states, content.segments.all, content.facts, start, end, content.producer_expiry))
     assert sorted(state.producer_id for state in states) == list(range(start, end))
+
+
+@needs_source_of(producers_module)
+def test_a_spared_producer_that_has_written_since_is_not_forgotten(
+    open_log: OpenLog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its timestamps are old, but it is alive, and its retry would be stored twice."""
+    monkeypatch.setattr(producers_module, "SPARED_PRODUCERS", 2)
+    log = open_log()
+
+    def old_batch(producer_id: int, sequence: int, offset: int) -> bytearray:
+        producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence}
+        batch = bytearray(build_batch([(1, None, b"v")], **producer))
+        stamp(batch, 0, offset, 0)
+        return batch
+
+    for producer_id in range(4):
+        log.append_as_follower(old_batch(producer_id, 0, log.end_offset))
+        if producer_id == 0:
+            log.append_as_leader(old_batch(0, 1, 0), 0, NOW_MS)
+    assert sorted(state.producer_id for state in log.producers) == [0, 2, 3]
+
+
+def test_all_snapshots_from_the_first_mark_on_are_incomplete(memory: MemoryStorage) -> None:
+    memory.make_directory("t-0")
+    snapshots = SnapshotFiles(memory, "t-0")
+    for offset in range(1, 6):
+        snapshots.save(offset, ProducerStates())
+    snapshots.remove_incomplete([2, 4])
+    assert snapshots.offsets() == [1]
+
+
+def test_old_snapshots_are_thinned_out_towards_the_segments_start(memory: MemoryStorage) -> None:
+    """A truncation replays no more offsets than it removes."""
+    memory.make_directory("t-0")
+    snapshots = SnapshotFiles(memory, "t-0")
+    for offset in range(1, 65):
+        snapshots.save(offset, ProducerStates())
+    snapshots.prune([0])
+    assert snapshots.offsets() == [32, 48, 56, 60, 62, 63, 64]

@@ -23,14 +23,14 @@ from tests.mutation import reach
 from tests.mutation.forks import Tests
 from tests.mutation.functions import LiveFunctions
 from tests.mutation.mutants import Mutant, mutants_of, shuffled
-from tests.mutation.subject import AREAS, ROOT, TARGETS, TESTS, matching
+from tests.mutation.subject import AREAS, HISTORIES, ROOT, TARGETS, TESTS, matching
 from tests.mutation.trial import Trials, Verdict
 
 PATHS = {area: matching(patterns) for area, patterns in AREAS.items()}
 ALL_PATHS = [path for paths in PATHS.values() for path in paths]
 PYTEST_FLAGS = (
     *("-qq", "--tb=line", "--capture=no", "-pno:randomly", "-pno:cacheprovider"),
-    "-Wignore::pytest.PytestAssertRewriteWarning",  # `kraft` has a plugin, and is imported before pytest starts
+    "-Wignore::pytest.PytestAssertRewriteWarning",  # `kraft` has a plugin, and is imported first
 )
 
 _inherited: dict[str, tuple[Trials, Mutant]] = {}
@@ -61,7 +61,7 @@ class Trying:
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed:
             raise session.Interrupted("the collection has failed")
-        tests, live = Tests(session.items), LiveFunctions(ALL_PATHS)
+        tests, live = Tests(session.items, {} if self.options.k else HISTORIES), LiveFunctions(ALL_PATHS)
         session.config.pluginmanager.register(tests)
         gc.collect()
         gc.freeze()
@@ -109,6 +109,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--skip", type=int, default=0, help="begin the sample after so many mutants")
     parser.add_argument("--count", type=int, default=150, help="the size of the sample")
     parser.add_argument("--again", action="store_true", help="try the sample's survivors again")
+    parser.add_argument("-k", default="", metavar="WORDS", help="run only these tests, as in pytest")
     parser.add_argument("--list", action="store_true", help="only list the survivors so far")
     parser.add_argument("--bound", type=float, default=20, help="CPU seconds for each mutant")
     parser.add_argument("--jobs", type=int, default=1, help="mutants at a time")
@@ -137,7 +138,8 @@ def main() -> int:
         with tempfile.TemporaryDirectory(prefix="mutation-") as temporary:
             tempfile.tempdir = temporary
             targets = [f"--target={target}" for target in TARGETS]
-            status = pytest.main([*PYTEST_FLAGS, *targets, *matching(TESTS)], [Trying(due, options, file)])
+            arguments = [*PYTEST_FLAGS, *targets, "-k", options.k, *matching(TESTS)]
+            status = pytest.main(arguments, [Trying(due, options, file)])
     _report(sample, _latest_verdicts(file))
     return status
 

@@ -16,7 +16,6 @@ from multiprocessing.connection import Connection
 import pytest
 
 from chaos.simulation.layers import run_seeds
-from tests.mutation.subject import HISTORIES
 
 IDLE_SECONDS = 60
 """A test that waits for ever uses no CPU. It hangs after so many seconds, plus thrice its CPU limit."""
@@ -37,10 +36,10 @@ class Run:
 class Tests:
     """The collected tests, and the simulated histories, by names such as `quorum::7`. A pytest plugin."""
 
-    def __init__(self, items: list[pytest.Item]) -> None:
+    def __init__(self, items: list[pytest.Item], seeds: Mapping[str, int]) -> None:
         self._items = {item.nodeid: item for item in items}
         self._problem: str | None = None
-        histories = [f"{layer}::{seed}" for layer, count in HISTORIES.items() for seed in range(count)]
+        histories = [f"{layer}::{seed}" for layer, count in seeds.items() for seed in range(count)]
         self.names = [*self._items, *histories]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:

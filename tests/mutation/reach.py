@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.mutation.forks import Tests
+from tests.mutation.forks import HANGS, Tests
 from tests.mutation.functions import LiveFunctions, functions_in, keyed_statements, source_of
 from tests.mutation.subject import HISTORIES
 
@@ -45,7 +45,7 @@ class Reach:
 
 
 def recorded(file: Path, tests: Tests, live: LiveFunctions, paths: list[str]) -> dict[str, Reach]:
-    """The reach of each test. Only runs the tests that `file` lacks, or whose own source has changed."""
+    """The reach of each test. Only runs the tests that `file` lacks, that failed, or that changed."""
     file.touch()
     rows = {row["test"]: row for row in map(json.loads, file.read_text().splitlines())}
     due = [test for test in tests.names if rows.get(test, {}).get("version") != _version(test)]
@@ -114,7 +114,8 @@ def _record(due: list[str], tests: Tests, live: LiveFunctions, paths: list[str])
             if run.problem is not None:
                 print(f"{run.test} does not count: {run.problem}")
             reached = run.observed if run.problem is None else ""
-            yield {"test": run.test, "version": _version(run.test), "seconds": run.seconds, "keys": reached}
+            version = _version(run.test) if run.problem in (None, HANGS) else None  # it may get fixed
+            yield {"test": run.test, "version": version, "seconds": run.seconds, "keys": reached}
 
 
 def _with_probes(path: str, keys: list[int]) -> ast.Module:

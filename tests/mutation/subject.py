@@ -58,7 +58,7 @@ TESTS = [
     "tests/quorum",
     "tests/replication",
 ]
-"""Patterns of files and folders. A mutant exists only in one process and its forks, so real nodes never see it."""
+"""Patterns of files and folders. A mutant exists only in one process and its forks, and not in real nodes."""
 
 TARGETS = ("test", "test-rest", "test-full")
 """Only tests that CI runs count."""

@@ -8,7 +8,7 @@ import pytest
 from kraft.server.quorum.commands import encode_batch
 from kraft.server.quorum.config import MAX_CARRIED_BYTES, MIB, QuorumConfig
 from kraft.server.quorum.raft.messages import SnapshotPiece
-from kraft.server.quorum.storage.snapshots import IncomingSnapshot
+from kraft.server.quorum.storage.snapshots import IncomingSnapshot, OutgoingSnapshots, SnapshotId
 from metadata.log import ProposalOutcome
 
 
@@ -175,3 +175,22 @@ def test_the_pieces_of_a_snapshot_go_out_in_rounds(make_cluster, others_reply):
     cluster.until(lambda: behind.snapshots_seen == 1)
     rounds = (times[-1] - times[0]) / QuorumConfig(1, (1,)).heartbeat_interval
     assert 20 < len(times) <= 2 * (rounds + 2)
+
+
+class OneSnapshot:
+    def read_snapshot(self, _snapshot):
+        return b"abcdef"
+
+
+def test_a_round_has_its_share_of_pieces_and_a_cancelled_transfer_starts_over():
+    config = QuorumConfig(1, (1,), snapshot_piece_bytes=1, snapshot_pieces_per_round=2)
+    outgoing = OutgoingSnapshots(config, OneSnapshot())
+    outgoing.newest = SnapshotId(7, 1)
+
+    def sent_at(rounds):
+        outgoing.allow_round(rounds * config.heartbeat_interval)
+        return b"".join(each.data for each in iter(lambda: outgoing.next_piece("peer"), None))
+
+    assert [sent_at(0), sent_at(0.9), sent_at(1)] == [b"ab", b"", b"cd"]
+    outgoing.cancel("peer")
+    assert sent_at(3) == b"ab"

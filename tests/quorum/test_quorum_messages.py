@@ -8,7 +8,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
-from kraft.server.quorum.raft.messages import MAX_INDEX, MAX_TERM, MalformedMessageError, parse
+from kraft.server.quorum.raft.messages import (
+    MAX_INDEX,
+    MAX_TERM,
+    MalformedMessageError,
+    parse,
+    parse_introduction,
+)
 from tests.example_counts import scaled
 
 GOOD = {
@@ -196,3 +202,8 @@ def test_each_corrupt_snapshot_is_counted_and_none_is_installed(make_cluster):
         follower.log.receive(leader.node_id, piece(b"rot", True, True, 7, 1, 0) | {"term": leader.log.term})
     cluster.commit([b"a"])
     assert (follower.log.counters.malformed_messages, follower.snapshots_seen) == (2, 0)
+
+
+@pytest.mark.parametrize("port", [0, 2**16 - 1])
+def test_a_sender_may_have_any_port(port):
+    assert parse_introduction(2, [0, bytes(16), "host", port])[1].port == port

@@ -243,3 +243,15 @@ def test_nothing_is_set_aside_at_the_log_end(bench) -> None:
     for offset in (1, 0, 0):
         assert bench.partition(2).set_aside(offset) is None
     assert bench.brokers[2].kept == [range(1)]
+
+
+def test_a_truncation_lowers_the_high_watermark(bench: Any) -> None:
+    """Otherwise the records that replace the truncated ones would count as committed."""
+    for _ in range(3):
+        bench.produce(1)
+    for follower in (2, 3, 2):
+        bench.fetch(follower, 1, times=2)
+    replica = bench.partition(2)
+    assert replica.high_watermark == 3
+    replica.truncate_to_agreement(EpochEnd(0, 1))
+    assert (replica.log.end_offset, replica.high_watermark) == (1, 1)

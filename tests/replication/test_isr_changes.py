@@ -585,3 +585,15 @@ def test_producers_wait_only_briefly_for_a_joining_follower_that_falls_behind(
     follower.fetched(0, 1, leader_end=10, now=1.0)
     follower.fetched(offset, 1, leader_end=20, now=2.0)
     assert leader.committed_end(20, now=3.0, lag=LAG, join_wait=0.5) == committed
+
+
+def test_a_follower_that_has_returned_to_the_isr_is_no_longer_kept_out() -> None:
+    """Producers wait only briefly for a follower that is kept out, which could then never join again."""
+    leader = LeaderRole(1, 0, 0, CommittedIsr(ALL, 0), lambda _: 1)
+    leader.assign((1, 2, 3), now=0.0)
+    follower = leader.followers[3]
+    follower.fetched(0, 1, leader_end=0, now=0.0)
+    leader.adopt_isr(CommittedIsr(ALL - {3}, 1), now=0.0)
+    assert follower.is_kept_out
+    leader.adopt_isr(CommittedIsr(ALL, 2), now=1.0)
+    assert not follower.is_kept_out

@@ -48,3 +48,17 @@ def test_a_stalled_disk_holds_up_a_reply_once_and_spares_the_other_logs(make_ben
             finish_changes(healthy.log)
     assert (waits, [each.log.end_offset for each in stalled]) == (1, [0, 0, 0])
     assert [(asked.partition, asked.offset) for asked in bench.ask(2, 1).request.changed] == [(3, 1)]
+
+
+def test_a_write_that_outlasts_its_leadership_is_not_committed(make_bench) -> None:
+    bench = make_bench(2)
+    bench.create((1, 2))
+    bench.fence(2)
+    bench.apply_metadata()
+    replica = bench.partition(1)
+    serve(replica.log, LARGE)
+    bench.produce(1, bytes(LARGE))
+    bench.fence(1)
+    bench.apply_metadata()
+    finish_changes(replica.log)
+    assert (replica.log.end_offset, replica.high_watermark) == (1, 0)

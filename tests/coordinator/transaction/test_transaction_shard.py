@@ -581,3 +581,12 @@ def test_a_tombstone_also_ends_a_prepared_transaction(desk: Desk) -> None:
     assert desk.end(producer, COMMIT) is not None
     desk.log.append(LogRecord(encode_key("pay"), None))
     assert desk.restart() == []
+
+
+def test_deadlines_keep_their_order_when_the_stale_ones_are_dropped() -> None:
+    deadlines = Deadlines()
+    for key, at in (("late", 9.0), ("early", 1.0)):
+        deadlines.set(key, at)
+    for at in range(10, 1000):
+        deadlines.set("busy", float(at))
+        assert deadlines.next() == 1.0

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
 from logstore.config import LogConfig
+from logstore.disk.page_cache import CachedFile, PageCache
 from logstore.disk.storage import StorageError
 from logstore.log import Log
 from logstore.moving import ShortSegmentError
@@ -240,3 +241,32 @@ def test_a_read_ends_right_before_a_base_offset_that_the_next_batch_refutes() ->
     replica.storage.open(*replica.segments()).write_at(3 * replica.log.size // 10, (5).to_bytes(8))
     replica.reopen()
     assert replica.log.read(0, 1 << 20, up_to=10).next_offset == 3
+
+
+def test_a_read_does_not_pass_over_a_damaged_batch() -> None:
+    """An index or a scan may lead to the batch behind it, which is intact."""
+    harmed, _ = running()
+    behind = harmed.log.read(1, 1, up_to=2)
+    harm(harmed, "flip", 0)
+    with pytest.raises(KafkaError, match="damaged"):
+        harmed.log.integrity.confirm(behind, 0, up_to=2)
+
+
+def test_a_read_returns_its_own_batch_if_a_scan_has_led_to_the_next() -> None:
+    log = running()[0].log
+    assert log.integrity.confirm(log.read(1, 1, up_to=2), 0, up_to=2).next_offset == 1
+
+
+class RottenMedium(PageCache):
+    """The cache has the right bytes, and the disk has zeros."""
+
+    def read_medium(self, file: CachedFile, position: int, size: int) -> bytes:
+        return bytes(size)
+
+
+def test_a_verification_finds_damage_that_the_page_cache_hides(do_all: DoAll) -> None:
+    harmed, _ = running()
+    harmed.storage.cache = RottenMedium()
+    harmed.log.integrity.mark_all_unchecked()
+    verify_all(harmed.log, do_all)
+    assert len(harmed.log.integrity.damaged) == harmed.log.segment_count

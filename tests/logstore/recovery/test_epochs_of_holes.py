@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import random
+
 import pytest
 
 from kafkawire.records import build_batch, read_header, stamp
-from logstore.checkpoints import LEADER_EPOCHS
+from logstore.checkpoints import LEADER_EPOCHS, read_epochs
 from logstore.disk.files import read_whole
+from logstore.disk.memory import MemoryStorage
 from logstore.epochs import EpochCache, EpochStart
 from logstore.recovery.repair import Wanted
 from logstore.recovery.state import EpochsOfBatches
@@ -112,3 +116,32 @@ def test_the_placeholder_of_deleted_records_ends_with_its_segment(do_all) -> Non
     log.request_start(end)
     assert answer(log.repair_segment(0, 1000), [], do_all)
     assert read_header(read_whole(replica.storage, replica.segments()[0])).next_offset == end
+
+
+def test_a_batch_of_the_latest_epoch_needs_no_checkpoint() -> None:
+    """Recovery cuts the log at an unsynced hole before an unexplained batch."""
+    found = EpochsOfBatches(EpochCache([EpochStart(3, 0)]), LogFacts(EpochCache(), False, 0), 5)
+    assert [found.is_unexplained(5, epoch) for epoch in (3, 4)] == [False, True]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_epochs_that_recovery_has_rebuilt_survive_a_power_loss(seed: int) -> None:
+    (replica,) = filled(SMALL, storage=MemoryStorage(random.Random(seed)))
+    replica.close_cleanly()
+    replica.storage.remove(f"{DIRECTORY}/{LEADER_EPOCHS}")
+    replica.reopen()
+    replica.storage.crash()
+    assert read_epochs(replica.storage, DIRECTORY) == replica.log.view.epochs
+
+
+def test_a_compacted_range_is_wanted_only_from_the_log_start_on(do_all) -> None:
+    (replica,) = filled(COMPACTED)
+    rot(replica, replica.segments()[0], 400)
+    verify_all(replica.log, do_all)
+    replica.log.request_start(2)
+    with contextlib.closing(replica.log.replace_compacted(1000)) as steps:
+        for step in steps:
+            if isinstance(step, Wanted):
+                break
+            do_all([step])
+    assert step.offset == 2

@@ -151,3 +151,10 @@ def test_checkpoints_go_on_saving_work_after_a_change(change: str, monkeypatch: 
     monkeypatch.setattr(Segment, "note", lambda *arguments: noted.append(note(*arguments)))
     assert replica.open(recovery_point=log.recovery_point).end_offset == log.end_offset
     assert len(noted) <= INTERVAL
+
+
+def test_a_checkpoint_that_reaches_into_the_next_segment_does_not_count() -> None:
+    replica = restarted_once()
+    replica.storage.kill()
+    write_whole(replica.storage, f"{DIRECTORY}/{7:020}.log", b"")
+    assert recovered_state(replica) == recovered_state(replica, without=RECOVERY_CHECKPOINT)

@@ -298,11 +298,12 @@ def test_a_barred_log_has_no_summary() -> None:
     assert close(log) is None
 
 
-def test_a_log_with_too_many_producers_has_no_summary(open_log) -> None:
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_log_with_excess_producers_has_no_summary(open_log, excess: int) -> None:
     log = open_log(config=CONFIG)
-    for producer_id in range(summaries.MAX_PRODUCERS + 1):
+    for producer_id in range(summaries.MAX_PRODUCERS + excess):
         append(log, producer_id=producer_id, producer_epoch=0, base_sequence=0)
-    assert close(log) is None
+    assert (close(log) is None) == bool(excess)
 
 
 @pytest.mark.parametrize("small", [0, 1 << 20], ids=["indexes in files", "indexes in the summary"])
@@ -317,3 +318,11 @@ def test_a_power_loss_changes_no_segment_file_of_a_summarized_log(
         kept = {path: data for path, data in storage.contents().items() if path.endswith((LOG, ENTRIES))}
         storage.crash()
         assert kept.items() <= storage.contents().items()
+
+
+def test_a_summary_drops_no_file_from_the_next_sync(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(summaries, "SMALL_SEGMENT", 0)
+    log = filled(WITH_ENTRIES)[0].log
+    unsynced = set(log._content.durability.unsynced)
+    log.prepare_summary()
+    assert set() < unsynced <= set(log._content.durability.unsynced)

@@ -10,7 +10,9 @@ from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import DirectoryNames
+from logstore.invariants import ViolatedInvariantError
 from logstore.log import Log
+from logstore.truncation import truncate
 from tests.rotten_logs import Replica, append
 
 
@@ -60,3 +62,10 @@ def test_the_next_sync_covers_the_removal_of_a_truncations_snapshots() -> None:
     log.sync()
     log.truncate_to(1)
     assert DirectoryNames in map(type, log.files_to_sync())
+
+
+def test_a_truncation_before_the_first_segment_violates_an_invariant() -> None:
+    log = Replica().log
+    log.reset_to(5)
+    with pytest.raises(ViolatedInvariantError, match="within the segments"):
+        truncate(log._content, 4, keeps_holes=False)
