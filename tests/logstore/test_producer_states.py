@@ -416,7 +416,7 @@ def test_a_spared_producer_that_has_written_since_is_not_forgotten(
         return batch
 
     for producer_id in range(4):
-        log.append_as_follower(old_batch(producer_id, 0, log.end_offset))
+        log.append_as_follower(old_batch(producer_id, 0, log.end_offset), new_from=100)
         if producer_id == 0:
             log.append_as_leader(old_batch(0, 1, 0), 0, NOW_MS)
     assert sorted(state.producer_id for state in log.producers) == [0, 2, 3]

@@ -630,3 +630,8 @@ def test_the_pre_vote_of_a_new_disk_starts_no_election(dynamic):
     stop(leader)
     cluster.run(5.0)
     assert other.log.term == term
+
+
+def test_the_status_of_a_quorum_at_rest_has_one_log_end(dynamic):
+    status = dynamic(3).leader().log.status()
+    assert [each.log_end_offset for each in status.voters] == [status.high_watermark] * 3

@@ -259,3 +259,11 @@ def test_the_stop_of_a_leader_that_no_follower_can_pass_frees_the_partition(make
         bench.apply_metadata()
     settle(bench)
     assert (len(bench.state().isr), bench.log_of(1)) == (2, WHOLE)
+
+
+def test_a_leaders_periodic_check_notices_its_own_health(make_bench: MakeBench) -> None:
+    bench = filled(make_bench)
+    leader = bench.partition(1)
+    leader.health = ReplicaHealth.DAMAGED
+    leader.tick(bench.now)
+    assert bench.leader(1).damaged == {1: ReplicaHealth.DAMAGED}

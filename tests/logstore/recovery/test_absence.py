@@ -16,7 +16,7 @@ from logstore.checkpoints import LEADER_EPOCHS
 from logstore.config import LogConfig
 from logstore.disk.files import read_whole, write_whole
 from logstore.log import Log
-from logstore.manifest import MANIFEST, ListedSegment, Listing, marked_first, read_manifest
+from logstore.manifest import MANIFEST, ListedSegment, Listing, Manifest, marked_first, read_manifest
 from logstore.rolling import roll
 from logstore.steps import run
 from tests.example_counts import stride
@@ -460,17 +460,27 @@ def test_records_written_after_a_truncation_below_the_log_start_outlast_a_restar
     assert batches_of(stop(replica, "killed after a sync")()) == written
 
 
-def test_the_mark_never_lies_before_the_first_segment_while_a_log_is_emptied() -> None:
-    """Without a manifest, the segments between the two would count as lost."""
+def test_the_mark_rises_before_a_log_is_emptied() -> None:
+    """Without a manifest, the removed segments would count as lost."""
     for operations in itertools.count():
         (replica,) = filled(LISTED, storage=PowerLossStorage(random.Random(1)))
+        before, is_done = replica.segments(), False
         replica.storage.lose_power_after(operations)
-        is_done = False
         with contextlib.suppress(PowerLossError):
             replica.log.reset_to(100)
             is_done = True
         replica.storage.kill()
-        first = min((int(path[-24:-4]) for path in replica.segments()), default=0)
-        assert marked_first(replica.storage.list(DIRECTORY)) >= first, operations
+        assert replica.segments() == before or marked_first(replica.storage.list(DIRECTORY)) == 100, (
+            operations
+        )
         if is_done:
             break
+
+
+@pytest.mark.parametrize("is_stale", [True, False])
+def test_a_roll_reuses_only_the_entries_of_the_manifest_before_it(is_stale: bool) -> None:
+    (replica,) = filled(LISTED)
+    segments = replica.log._content.segments.all
+    listing = Listing.of(0, segments[:-1], None, 0)
+    manifest = Manifest(replica.storage, replace(listing, active=listing.active - is_stale))
+    assert manifest.entries_before_roll(segments) == (() if is_stale else listing.closed)

@@ -14,6 +14,7 @@ from logstore.disk.page_cache import CachedFile, PageCache
 from logstore.disk.storage import StorageError
 from logstore.log import Log
 from logstore.moving import ShortSegmentError
+from logstore.recovery.repair import Wanted
 from logstore.segments.slices import EMPTY_SLICE
 from logstore.steps import guarded, run
 from tests.rotten_logs import (
@@ -270,3 +271,29 @@ def test_a_verification_finds_damage_that_the_page_cache_hides(do_all: DoAll) ->
     harmed.log.integrity.mark_all_unchecked()
     verify_all(harmed.log, do_all)
     assert len(harmed.log.integrity.damaged) == harmed.log.segment_count
+
+
+def test_batches_that_replace_truncated_ones_stay_fresh_for_a_whole_interval() -> None:
+    log = running()[0].log
+    log.integrity.age()
+    log.truncate_to(log.end_offset - 2)
+    end = log.end_offset
+    for _ in range(2):
+        append(log, 0, 5)
+    log.integrity.age()
+    assert log.integrity.fresh_from == end
+
+
+def test_one_offer_serves_all_damaged_batches_that_it_covers(do_all: DoAll) -> None:
+    harmed, healthy = running(WITH_ENTRIES)
+    harm(harmed, "shorten", 0)
+    harmed.log.integrity.mark_all_unchecked()
+    verify_all(harmed.log, do_all)
+    wanted = []
+    for step in harmed.log.repair_segment(0, 1000):
+        if isinstance(step, Wanted):
+            wanted.append(step.offset)
+            assert step.offer(b"".join(batches_of(healthy.log)[step.offset :]))
+        else:
+            do_all([step])
+    assert (wanted, batches_of(harmed.log)) == ([0], batches_of(healthy.log))
