@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import random
 from collections.abc import Callable
 
 import pytest
 from msgspec.structs import replace
 
-from chaos.simulation.disk import PowerLossError
+from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kafkawire.errors import KafkaError
 from kafkawire.records import headers
 from logstore.checkpoints import LEADER_EPOCHS
