@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import replace
+from typing import Any
 
 from chaos.cluster import full_disks
 from chaos.cluster.checks.convergence import problems
@@ -63,7 +64,13 @@ FIRST_READER = 95
 FIRST_WRITER = 96
 
 
-async def _too_large(*_: object) -> bool:
+_run_repair = LogRepairs._run
+
+
+async def _too_large(repairs: LogRepairs, partition: LocalReplica, *rest: Any) -> bool:
+    """Fail each repair for which a new copy can stand in. An elected, barred log has no leader to copy."""
+    if partition in repairs._replicas.barred_winners:
+        return await _run_repair(repairs, partition, *rest)
     raise RepairTooLarge("the range to repair has too many bytes for one segment")
 
 
