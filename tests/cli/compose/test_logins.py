@@ -94,6 +94,7 @@ def advertised_at(address: str, login: dict[str, object]) -> str:
 
 @pytest.mark.cluster
 @pytest.mark.linux
+@pytest.mark.usefixtures("preferred_ports")
 def test_containers_meet_the_logins_of_the_file_but_no_unsigned_token_passes(tmp_path):
     outer, inner, http, rest = (reserve_port() for _ in range(4))
     node = kafka(

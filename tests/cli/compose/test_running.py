@@ -71,6 +71,7 @@ def get(port: int, path: str):
         return json.load(response)
 
 
+@pytest.mark.usefixtures("preferred_ports")
 def test_the_cluster_is_the_one_that_the_file_describes(tmp_path):
     authority = trustme.CA()
     key_store = authority.issue_cert("localhost").private_key_and_cert_chain_pem.bytes().decode()
