@@ -27,12 +27,12 @@ from kraft.server.data_directories import (
 from kraft.server.node import Node, NodeFailureError
 from kraft.server.stepping.pace import apply_in_turns
 from kraft.server.system.long_lived import LongLived
-from kraft.server.system.memory_share import share_limit
 from kraft.server.system.open_files import raise_limit
 from kraft.system import loops
 from kraft.system.huge_pages import move_heap_to_huge_pages
 from kraft.system.signals import stop_signals
 from logstore.disk.cgroups import memory_limit
+from logstore.disk.memory_share import share_limit
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 

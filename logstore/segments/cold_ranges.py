@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
+from logstore.disk.memory_share import scaled
 from logstore.disk.page_cache import PageCache
 from logstore.disk.storage import File, StorageError
 from logstore.segments.loads import DiskLoad, Loads, WouldWait
@@ -24,7 +25,7 @@ from logstore.segments.scan import VerifiedRun, verify_run
 
 SMALLEST_LOAD: Final = 128 << 10
 READ_AHEAD: Final = 4 << 20
-"""Bytes of a load on a trail."""
+"""Bytes of a load on a trail. Fewer under a memory limit, where they would be evicted before their use."""
 KEPT_BEHIND: Final = 4 << 20
 """Bytes that stay cached behind a reader, for responses on their way and for a second reader."""
 _BEYOND_READ_AHEAD: Final = 32 << 20
@@ -203,9 +204,8 @@ class ColdRanges:
 
     def _widened(self, source: _Source, position: int, size: int) -> _Range:
         reads_ahead = not self._is_uncached and self.trail_at(position) is not None
-        return _Range(
-            source.version, position, position + max(size, READ_AHEAD if reads_ahead else SMALLEST_LOAD)
-        )
+        ahead = scaled(READ_AHEAD) if reads_ahead else 0
+        return _Range(source.version, position, position + max(size, ahead, SMALLEST_LOAD))
 
     def _new_load(self, source: _Source, wanted: _Range, *, keeps: bool) -> DiskLoad:
         trail = self.trail_at(wanted.start)

@@ -10,7 +10,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.monitoring.load_monitor import memory_budgets
 from kraft.server.broker.network.connection_limits import connection_limits
 from kraft.server.broker.network.request_memory import LIMIT, RequestMemory
-from kraft.server.system.memory_share import share_limit
+from logstore.disk.memory_share import share_limit
 from metadata.image import EMPTY_IMAGE
 
 MIB = 1 << 20

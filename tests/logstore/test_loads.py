@@ -15,6 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import build_batch
 from kafkawire.steps import run_to_end
 from logstore.config import LogConfig
+from logstore.disk import memory_share
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from logstore.disk.page_cache import BUFFER, MAX_MAPPINGS, PIECE, PageCache, SystemCache
 from logstore.disk.storage import LocalStorage, StorageError
@@ -186,6 +187,18 @@ def test_a_backlog_is_dropped_from_the_cache_and_the_cached_tail_stays(
     cold.read_all()
     assert min(cold.cache.pages[FIRST_SEGMENT]) > 50 * BATCH // PAGE
     assert cold.cache.pages[FIRST_SEGMENT].issuperset(tail[10:])
+
+
+@pytest.mark.parametrize(("limit", "largest"), [(None, 1 << 20), (128 << 20, (1 << 20) // 31)])
+def test_a_small_container_reads_little_ahead(
+    monkeypatch: pytest.MonkeyPatch, limit: int | None, largest: int
+) -> None:
+    monkeypatch.setattr(memory_share, "_share", limit)
+    cold, offset, loads = ColdLog(monkeypatch), 0, []
+    monkeypatch.setattr(cold_ranges, "READ_AHEAD", 1 << 20)
+    while offset < BATCHES:
+        offset = cold.read(offset, after=loads.append).next_offset
+    assert max(each.wanted.end - each.wanted.start for each in loads if hasattr(each, "wanted")) == largest
 
 
 @pytest.mark.parametrize("forgetting", [0.0, 1.0])

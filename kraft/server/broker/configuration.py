@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from kraft.server.config.values import Secret
 from kraft.server.security.tls.node_tls import NodeTls
-from kraft.server.system.memory_share import scaled
 from logstore.config import LogConfig
+from logstore.disk.memory_share import scaled
 from metadata.configs.bucket_keys import STORE_KEYS
 from metadata.configs.keys import (
     ConfigLayers,

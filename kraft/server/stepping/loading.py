@@ -14,9 +14,9 @@ from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.read_threads import ReadThreads
-from kraft.server.system.memory_share import scaled
 from kraft.server.system.threads import give_way
 from logstore.busy import Busy
+from logstore.disk.memory_share import scaled
 from logstore.segments.loads import DiskLoad, Load
 from logstore.steps import RemoteLoad
 

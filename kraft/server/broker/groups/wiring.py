@@ -16,7 +16,7 @@ from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
-from kraft.server.system.memory_share import scaled
+from logstore.disk.memory_share import scaled
 from metadata.configs.group_keys import ASSIGNOR_NAMES
 from metadata.configs.keys import GROUP_LIMITS
 from metadata.configs.share_settings import KnownShareSettings

@@ -24,7 +24,7 @@ from kraft.server.broker.network.connection_limits import connection_limits
 from kraft.server.broker.network.request_memory import MemoryWaits
 from kraft.server.broker.part import Part
 from kraft.server.stepping.scheduler import Scheduler
-from kraft.server.system.memory_share import IDLE_MEMORY, memory_share
+from logstore.disk.memory_share import IDLE_MEMORY, memory_share
 from metadata.configs.remote_read_keys import CACHE_BYTES
 from metadata.image import MetadataImage
 

@@ -6,7 +6,7 @@ import msgspec
 
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.network.request_memory import LIMIT as REQUEST_MEMORY
-from kraft.server.system.memory_share import scaled
+from logstore.disk.memory_share import scaled
 
 
 class ConnectionLimits(msgspec.Struct, frozen=True):

@@ -26,7 +26,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.network.memory_budget import MIN_BUDGET, MemoryAccount, MemoryBudget
-from kraft.server.system.memory_share import scaled
+from logstore.disk.memory_share import scaled
 
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""

@@ -27,7 +27,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.decoding import record_starts
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
 from kraft.server.broker.shares.leader.unreadable import can_be_repaired, end_of_unreadable
-from kraft.server.system.memory_share import scaled
+from logstore.disk.memory_share import scaled
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 from logstore.segments.loads import Load
