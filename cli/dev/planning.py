@@ -13,8 +13,9 @@ from cli.dev.kafka_data import with_kafkas_data
 from cli.dev.options import DevOptions
 from cli.dev.prepared import PreparedCluster
 from cli.dev.report import Say
+from kafkawire.random_ids import random_id
 from kraft.launch.children import StartError, reserve_port
-from kraft.launch.development import new_cluster_id, timing_settings
+from kraft.launch.development import timing_settings
 from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import (
     HOST,
@@ -87,7 +88,8 @@ def prepare_cluster(
     plan.directory.mkdir(parents=True, exist_ok=True)
     settings = {**timing_settings(kafka_timings=options.kafka_timings), **CONSOLE_WRITES, **kept, **given}
     if on_kafkas is None:
-        settings.setdefault("cluster.id", new_cluster_id())
+        # Without an id, each new node would derive one from the secret by a slow password hash.
+        settings.setdefault("cluster.id", random_id())
     if not options.secure:
         settings.setdefault(ANONYMOUS_ACCESS, _anonymous_services(settings))
     cluster = LocalCluster(plan, settings, secure=options.secure, forks=forks)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Mapping
 from typing import Final
 
@@ -33,8 +32,3 @@ KAFKA_TIMINGS: Final = {"short.waits.enable": "false"}
 def timing_settings(*, kafka_timings: bool) -> Mapping[str, str]:
     """The defaults of a cluster for development. The user's settings win over them."""
     return KAFKA_TIMINGS if kafka_timings else DEVELOPMENT_SETTINGS
-
-
-def new_cluster_id() -> str:
-    """A random id. Without one, each new node would derive the id from the secret by a slow password hash."""
-    return secrets.token_urlsafe(16)

@@ -21,11 +21,12 @@ from cli.image.first_topics import FirstTopic
 from cli.image.settings import text_of
 from kafkawire.access.acls import ANONYMOUS
 from kafkawire.access.authorizer import parse_super_users
+from kafkawire.random_ids import random_id
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.schemas.settings import checked_setting
 from kraft.credentials.initial_users import InitialUser, write_initial_users
 from kraft.credentials.private_files import replace_file
-from kraft.launch.development import new_cluster_id, timing_settings
+from kraft.launch.development import timing_settings
 from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
 from kraft.server.config import ConfigError, SecurityProtocol
@@ -259,7 +260,7 @@ class ClusterDraft:
                     "and the set of controllers is fixed at the start. Use another --data-dir."
                 )
         given = [text_of(each.given, "cluster.id") for each in self.cluster.nodes.values()]
-        return {"cluster.id": next(filter(None, (*kept.values(), *given)), None) or new_cluster_id()}
+        return {"cluster.id": next(filter(None, (*kept.values(), *given)), None) or random_id()}
 
     def _store_users(self, plan: ClusterPlan) -> None:
         """Let a new cluster begin with the declared users. A later password replaces an earlier one."""

@@ -14,10 +14,10 @@ from cli.image.start import store_first_users
 from cli.image.tools.frame import ToolParser
 from cli.kafka_data import follows_kafka
 from cli.run import check_directories
+from kafkawire.random_ids import random_id
 from kraft.process.complaints import FAILURE, complain
 from kraft.server.config import ConfigError, Setting, build_config
 from kraft.server.data_directories import FormatError, directories_of
-from kraft.server.joining.tokens import new_cluster_id
 
 
 def main(arguments: list[str]) -> int:
@@ -36,7 +36,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--feature", "-f", action="append", help="has no effect")
     options = parser.read(arguments)
     if options.command == "random-uuid":
-        print(new_cluster_id())
+        print(random_id())
         return 0
     if not (options.config and options.cluster_id):
         parser.error("format needs --config and --cluster-id")

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from kafkawire.random_ids import random_id
 from kraft.credentials.private_files import PRIVATE
 from kraft.process.events import Events, configure_logging
 from kraft.server.config import Address, ConfigError, NodeConfig
@@ -38,7 +39,6 @@ from kraft.server.joining.tokens import (
     SECRET_BYTES,
     TOKEN_FILE,
     JoinToken,
-    new_cluster_id,
     parse_token,
     read_token,
 )
@@ -332,7 +332,7 @@ def _first_start(
     given_id = start.node_id
     draft = MembershipFile(
         node_id=given_id if given_id is not None else owner.node_id if owner else FIRST_ID,
-        cluster_id=token.cluster_id if token else owner.cluster_id if owner else new_cluster_id(),
+        cluster_id=token.cluster_id if token else owner.cluster_id if owner else random_id(),
         secrets=own,
         host=start.host or choose_host(token.addresses if token else ()),
         is_secure=start.flags.secure if token is None else token.is_secure,

@@ -17,10 +17,10 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from kafkawire.codec.properties import decode_text
+from kafkawire.random_ids import random_id
 from kraft.server.config import Address
 from kraft.server.config.network import DEFAULT_NODE_PORT
 from kraft.server.config.values import parse_items, parse_servers
-from kraft.server.data_directories import id_text
 from kraft.server.joining.errors import JoinError
 
 TOKEN_FILE: Final = "join-token"
@@ -64,17 +64,10 @@ class JoinToken(msgspec.Struct, frozen=True):
         )
 
 
-def new_cluster_id() -> str:
-    """A random id in Kafka's form. As in Kafka, the id does not begin like a flag."""
-    while (cluster_id := id_text(secrets.token_bytes(16))).startswith("-"):
-        pass
-    return cluster_id
-
-
 def founding_token(addresses: Sequence[Address], *, is_secure: bool) -> JoinToken:
     """The token of a cluster that the node at the first address will found."""
     secret = secrets.token_bytes(SECRET_BYTES)
-    return JoinToken(tuple(addresses), new_cluster_id(), secret, is_secure=is_secure, may_found=True)
+    return JoinToken(tuple(addresses), random_id(), secret, is_secure=is_secure, may_found=True)
 
 
 def parse_nodes(text: str) -> tuple[Address, ...]:

@@ -10,11 +10,11 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
+from kafkawire.random_ids import random_id
 from kraft.client.cluster import ClusterClient, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
-from kraft.launch.development import new_cluster_id
 from kraft.launch.forking import fork_server
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.system import IS_LINUX
@@ -79,7 +79,7 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         directory = Path(tempfile.mkdtemp(prefix="kraft-test-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
-        settings = {"cluster.id": new_cluster_id(), **dict(layout.settings)}
+        settings = {"cluster.id": random_id(), **dict(layout.settings)}
         forks = stack.enter_context(fork_server("kraft.testing.real.fork_server", syncs=False))
         nodes = LocalCluster(plan, settings, secure=layout.secure, forks=forks)
         await stack.enter_async_context(nodes)

@@ -6,7 +6,6 @@ otherwise a stolen token could be prolonged for ever.
 
 from __future__ import annotations
 
-import secrets
 from typing import Final
 
 from kafkawire.access.acls import ANONYMOUS, AclOperation, ResourceType
@@ -27,6 +26,7 @@ from kafkawire.protocol.security.renew_delegation_token import (
     RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
 )
+from kafkawire.random_ids import random_id
 from kafkawire.steps import Steps
 from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
@@ -70,7 +70,7 @@ class DelegationTokenHandlers:
         parties = (kind, name, *_parts(requester))
         try:
             renewers = self._check_creation(request, message, f"{kind}:{name}")
-            token_id = _new_token_id()
+            token_id = random_id()
             hmac = token_hmac(self._key(), token_id)
             credentials = credentials_of(self._context.metadata.image, _parts(requester)[1])
             command = CreateDelegationToken(
@@ -196,13 +196,6 @@ def _check_session(request: Request) -> None:
     session = request.connection.session
     if session.principal == ANONYMOUS or session.has_delegation_token:
         raise KafkaError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
-
-
-def _new_token_id() -> str:
-    """An id in Kafka's form. Command lines would take a leading dash for a flag."""
-    while (token_id := secrets.token_urlsafe(16)).startswith("-"):
-        pass
-    return token_id
 
 
 def _fingerprint(hmac: bytes) -> bytes:

@@ -1,0 +1,12 @@
+"""Random ids of clusters and delegation tokens."""
+
+from __future__ import annotations
+
+import secrets
+
+
+def random_id() -> str:
+    """16 bytes in Kafka's form. As in Kafka, the id has no leading dash, which would look like a flag."""
+    while (text := secrets.token_urlsafe(16)).startswith("-"):
+        pass
+    return text
