@@ -24,7 +24,8 @@ def import_node() -> Callable[[NodeConfig], int]:
         finally:
             del sys.modules["cryptography"]
     from kraft.server.node_process import main
+    from kraft.server.system.long_lived import freeze_imports
 
-    gc.freeze()
+    freeze_imports()
     gc.enable()
     return main

@@ -47,11 +47,21 @@ The incremental collector of early 3.14 releases starts none by itself, and one 
 objects that are not frozen.
 """
 
+_is_node_process = False
+"""`gc.get_freeze_count` could tell, but it visits every frozen object."""
+
+
+def freeze_imports() -> None:
+    """Exempt all objects so far. Only for a process that runs nothing but a node."""
+    global _is_node_process  # noqa: PLW0603 - the collector belongs to the process
+    _is_node_process = True
+    gc.freeze()
+
 
 @contextmanager
 def building_long_lived() -> Iterator[None]:
     """Collect nothing within the block, and exempt its objects. Has an effect only in a node's process."""
-    if not (gc.isenabled() and gc.get_freeze_count()):
+    if not (gc.isenabled() and _is_node_process):
         yield
         return
     gc.disable()
