@@ -13,7 +13,6 @@ from cli.dev.kafka_data import with_kafkas_data
 from cli.dev.options import DevOptions
 from cli.dev.prepared import PreparedCluster
 from cli.dev.report import Say
-from kafkawire.random_ids import random_id
 from kraft.launch.children import StartError, reserve_port
 from kraft.launch.development import timing_settings
 from kraft.launch.forking import ForkServer
@@ -30,6 +29,7 @@ from kraft.launch.local_cluster import (
 )
 from kraft.launch.secure import ADMIN, PASSWORD_FILE
 from kraft.process.bind_errors import bind_failure
+from kraft.process.random_ids import random_id
 from kraft.server.binding import LOOPBACKS, bind_addresses
 from kraft.server.config import ConfigError
 from kraft.server.config.model import ANONYMOUS_ACCESS

@@ -7,6 +7,7 @@ from typing import Final
 
 DEVELOPMENT_SETTINGS: Final = {
     "auto.create.topics.describe.enable": "true",
+    "create.topics.propagation.wait.ms": "1000",
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
     "share.coordinator.state.topic.num.partitions": "3",

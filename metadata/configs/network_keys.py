@@ -103,6 +103,14 @@ NETWORK: Final = (
         Between(1024, INT_MAX),
     ),
     broker_setting(
+        "create.topics.propagation.wait.ms",
+        _INT,
+        0,
+        "Ours. Longest wait of a request that creates partitions, until the other brokers serve them too. "
+        "Only in a cluster of up to six brokers. For tests.",
+        Between(0, 10_000),
+    ),
+    broker_setting(
         "fetch.max.idle.ms",
         _INT,
         INT_MAX,

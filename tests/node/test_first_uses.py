@@ -71,3 +71,28 @@ def check_idle_limit(wire: Wire, other: Wire) -> None:
 
 async def test_the_idle_limit_spares_old_versions_and_fetches_that_collect_bytes(tmp_path: Path) -> None:
     await run_check(tmp_path, {"fetch.max.idle.ms": "10"}, check_idle_limit)
+
+
+def produce_to_new_topics(wires: dict[int, Wire]) -> None:
+    first = next(iter(wires.values()))
+    for number in range(10):
+        name = f"orders-{number}"
+        if number % 2:
+            asked = {"name": name, "num_partitions": 1, "replication_factor": 1}
+            first.call(ApiKey.CREATE_TOPICS, 7, topics=[asked], timeout_ms=60_000)
+        (topic,) = first.call(ApiKey.METADATA, 12, topics=[{"name": name}]).topics
+        leader = wires[topic.partitions[0].leader_id]
+        assert leader.produce(name, build_batch([(0, None, b"x")])).error_code == ErrorCode.NONE
+
+
+async def test_every_broker_serves_a_new_topic_at_once(tmp_path: Path) -> None:
+    settings = {"auto.create.topics.describe.enable": "true", "create.topics.propagation.wait.ms": "10000"}
+    async with AsyncExitStack() as stack:
+        nodes = OwnNodes(plan_cluster(1, 3, tmp_path), stack, tmp_path, settings)
+        await nodes.start(nodes.plan.nodes)
+        wires = {
+            node.node_id: stack.enter_context(closing(Wire((HOST, node.kafka_port))))
+            for node in nodes.plan.nodes
+            if node.kafka_port is not None
+        }
+        await asyncio.to_thread(produce_to_new_topics, wires)

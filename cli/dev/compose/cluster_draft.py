@@ -21,7 +21,6 @@ from cli.image.first_topics import FirstTopic
 from cli.image.settings import text_of
 from kafkawire.access.acls import ANONYMOUS
 from kafkawire.access.authorizer import parse_super_users
-from kafkawire.random_ids import random_id
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.schemas.settings import checked_setting
 from kraft.credentials.initial_users import InitialUser, write_initial_users
@@ -29,6 +28,7 @@ from kraft.credentials.private_files import replace_file
 from kraft.launch.development import timing_settings
 from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
+from kraft.process.random_ids import random_id
 from kraft.server.config import ConfigError, SecurityProtocol
 from kraft.server.config.model import ANONYMOUS_ACCESS, ANONYMOUS_USERS
 from kraft.server.config.values import parse_items

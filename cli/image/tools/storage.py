@@ -14,8 +14,8 @@ from cli.image.start import store_first_users
 from cli.image.tools.frame import ToolParser
 from cli.kafka_data import follows_kafka
 from cli.run import check_directories
-from kafkawire.random_ids import random_id
 from kraft.process.complaints import FAILURE, complain
+from kraft.process.random_ids import random_id
 from kraft.server.config import ConfigError, Setting, build_config
 from kraft.server.data_directories import FormatError, directories_of
 

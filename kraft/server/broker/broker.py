@@ -64,6 +64,7 @@ from kraft.server.broker.groups.wiring import group_coordinator
 from kraft.server.broker.iceberg.iceberg import Iceberg
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.feed import MetadataFeed
+from kraft.server.broker.metadata.propagation import Propagation
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.context import Dial, MirrorContext
 from kraft.server.broker.mirrors.mirrors import Mirrors
@@ -307,6 +308,7 @@ class _Coordination(msgspec.Struct, frozen=True):
     producer_ids: ProducerIds
     growth: InternalTopicGrowth
     internal_topics: InternalTopics
+    propagation: Propagation
     lease: CoordinatorLease
 
 
@@ -333,7 +335,8 @@ def _coordination(
         on_pending_states=on_pending_states,
     )
     producer_ids = ProducerIds(node_id, base.controller)
-    topics = InternalTopics(base.configuration, base.metadata, base.controller)
+    propagation = Propagation(base)
+    topics = InternalTopics(base.configuration, base.metadata, base.controller, propagation)
     context = TransactionContext(
         node_id,
         base.configuration,
@@ -350,7 +353,7 @@ def _coordination(
         lambda: expiry.is_held,
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
-    return _Coordination(groups, Transactions(context), producer_ids, growth, topics, lease)
+    return _Coordination(groups, Transactions(context), producer_ids, growth, topics, propagation, lease)
 
 
 def _shares(
@@ -415,6 +418,7 @@ def _context(
         scrubber=maintenance.scrubber,
         durable_starts=DurableStarts(base, maintenance.durability),
         stalls=base.stalls,
+        propagation=coordination.propagation,
         suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),
         internal_topics=coordination.internal_topics,
         groups=coordination.groups,
@@ -607,6 +611,7 @@ class BrokerServer:
             Job(Stage.REGISTERED, sizes),
             StrayRemoval(base),
             self.high_watermarks,
+            self.context.propagation,
             self.context.load,
             self.groups,
             self.transactions,

@@ -20,6 +20,7 @@ from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from kraft.server.broker.iceberg.iceberg import Iceberg
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.metadata.propagation import Propagation
 from kraft.server.broker.metadata.suspected_leaders import SuspectedLeaders
 from kraft.server.broker.mirrors.mirrors import Mirrors
 from kraft.server.broker.monitoring.client_instances import ClientInstances
@@ -57,6 +58,7 @@ class BrokerContext(AdminContext, frozen=True):
     durable_starts: DurableStarts
     stalls: StallDetector
     suspected_leaders: SuspectedLeaders
+    propagation: Propagation
     internal_topics: InternalTopics
     groups: GroupCoordinator
     shares: Shares

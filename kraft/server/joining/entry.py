@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from kafkawire.random_ids import random_id
 from kraft.credentials.private_files import PRIVATE
 from kraft.process.events import Events, configure_logging
+from kraft.process.random_ids import random_id
 from kraft.server.config import Address, ConfigError, NodeConfig
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import JOIN_VARIABLE, MEMBERSHIP_FILE, Start, StartFlags

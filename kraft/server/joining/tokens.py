@@ -17,7 +17,7 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from kafkawire.codec.properties import decode_text
-from kafkawire.random_ids import random_id
+from kraft.process.random_ids import random_id
 from kraft.server.config import Address
 from kraft.server.config.network import DEFAULT_NODE_PORT
 from kraft.server.config.values import parse_items, parse_servers

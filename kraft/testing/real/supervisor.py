@@ -10,13 +10,13 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from kafkawire.random_ids import random_id
 from kraft.client.cluster import ClusterClient, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.client.security.options import PLAINTEXT
 from kraft.launch.children import ManagedProcess, concurrently, limit_files
 from kraft.launch.forking import fork_server
 from kraft.launch.local_cluster import HOST, LocalCluster, plan_cluster
+from kraft.process.random_ids import random_id
 from kraft.system import IS_LINUX
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
 from kraft.testing.network.forwarding import DISCONNECTED

@@ -10,6 +10,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
+from kraft.server.broker.metadata.propagation import Propagation
 from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
@@ -53,11 +54,16 @@ class InternalTopics:
     """Creates internal topics. Concurrent callers share one creation."""
 
     def __init__(
-        self, configuration: BrokerConfiguration, metadata: MetadataCache, controller: ControllerClient
+        self,
+        configuration: BrokerConfiguration,
+        metadata: MetadataCache,
+        controller: ControllerClient,
+        propagation: Propagation,
     ) -> None:
         self._configuration = configuration
         self._metadata = metadata
         self._controller = controller
+        self._propagation = propagation
         self._creating: dict[str, asyncio.Task[None]] = {}
 
     def exists(self, name: str) -> bool:
@@ -90,6 +96,7 @@ class InternalTopics:
         if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, result.error_message or "")
         await self._metadata.wait_until(lambda image: _is_led(image, name), CREATION_TIMEOUT)
+        await self._propagation.wait()
 
     def _topic(self, name: str) -> NewTopic:
         number = self._configuration.number

@@ -161,6 +161,8 @@ class MetadataHandler:
         await self._context.metadata.wait_until(
             lambda image: all(_is_led(image, name) for name in wanted), LEADERS_TIMEOUT
         )
+        if wanted:
+            await self._context.propagation.wait()
         return errors
 
     def _new_topic(self, name: str) -> NewTopic:

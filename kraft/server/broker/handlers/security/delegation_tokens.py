@@ -26,8 +26,8 @@ from kafkawire.protocol.security.renew_delegation_token import (
     RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
 )
-from kafkawire.random_ids import random_id
 from kafkawire.steps import Steps
+from kraft.process.random_ids import random_id
 from kraft.server.broker.access.rights import caller_of
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.network.dispatch import Request

@@ -69,6 +69,7 @@ class CreateTopicsHandler:
         await self._context.metadata.wait_until(
             lambda image: all(topic_id in image.topics.by_id for topic_id in created), timeout
         )
+        await self._context.propagation.wait()
         return await self._context.turns.collect(
             replace(result, configs=reply.configs_of(result)) for result in reply.topics
         )
