@@ -17,7 +17,6 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from benchmarks.clients import TIMEOUT, ClientFailedError, Setting
 
 SINGLE_RATE = 1000
-TAILED_RATE = 2000
 READERS = 10
 
 _VALUE = struct.Struct(">d92x")

@@ -18,7 +18,10 @@ LONGEST_MEDIAN = 0.01
 LONGEST_OVERRUN = 1.25
 """A product keeps up with a steady load if its p50 has at most LONGEST_MEDIAN seconds, and if the turn takes
 at most LONGEST_OVERRUN times its planned duration."""
-READ_RATE = 300
+REPLICATED_RATE = 300
+TAILED_RATE = 500
+REPLICATED_TAILED_RATE = 100
+"""Records a second with which Kafka's JVMs keep up on two cores."""
 BULK_VALUE = 100_000
 BULK_PARTITIONS = 8
 
@@ -27,6 +30,10 @@ Send = Callable[[float, int], list[float]]
 
 def _waits(taken: Sequence[float]) -> dict[tuple[str, str], float]:
     return {("p50", "ms"): percentile(taken, 0.5) * 1000, ("p99", "ms"): percentile(taken, 0.99) * 1000}
+
+
+def _is_replicated(side: Side) -> bool:
+    return len(side.rival.processes) > 1
 
 
 def paced_turn(side: Side, send: Send, seconds: float, rate: int) -> Outcome:
@@ -41,22 +48,24 @@ def paced_turn(side: Side, send: Send, seconds: float, rate: int) -> Outcome:
 @contextlib.contextmanager
 def single_records(side: Side) -> Iterator[Turn]:
     """One producer."""
+    rate = REPLICATED_RATE if _is_replicated(side) else loads.SINGLE_RATE
     with loads.single_records(side.client, side.new_topic()) as send:
-        yield partial(paced_turn, side, send, 1.5, loads.SINGLE_RATE)
+        yield partial(paced_turn, side, send, 2.0, rate)
 
 
 @contextlib.contextmanager
 def tailing_readers(side: Side) -> Iterator[Turn]:
     """One producer, and consumers that wait for each record."""
+    rate = REPLICATED_TAILED_RATE if _is_replicated(side) else TAILED_RATE
     with loads.tailed_records(side.client, side.new_topic(), loads.READERS) as send:
-        yield partial(paced_turn, side, send, 1.2, loads.TAILED_RATE)
+        yield partial(paced_turn, side, send, 2.0, rate)
 
 
 @contextlib.contextmanager
 def one_reader(side: Side) -> Iterator[Turn]:
-    """One producer and one consumer, at a rate that three JVMs can keep up with on two cores."""
+    """One producer and one consumer."""
     with loads.tailed_records(side.client, side.new_topic(), 1) as send:
-        yield partial(paced_turn, side, send, 2.0, READ_RATE)
+        yield partial(paced_turn, side, send, 2.0, REPLICATED_RATE)
 
 
 def bulk_process() -> ProcessPoolExecutor:
