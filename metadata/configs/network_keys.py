@@ -114,8 +114,9 @@ NETWORK: Final = (
         "fetch.max.idle.ms",
         _INT,
         INT_MAX,
-        "Ours. Longest wait of a fetch that any record would end, from version 11 of Fetch. Clients that "
-        "await their last fetch then close sooner, and idle clients send more requests. For tests.",
+        "Ours. Longest wait of a fetch that any record would end: ShareFetch, and Fetch from version 11. "
+        "Clients that await their last fetch then close sooner, and idle clients send more requests. "
+        "For tests.",
         Between(10, INT_MAX),
     ),
     broker_setting(

@@ -12,6 +12,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
 from kraft.launch.local_cluster import HOST, plan_cluster
 from tests.node.protocol.conftest import Wire
+from tests.node.shares.share_members import Member, Queue
 from tests.own_nodes import OwnNodes
 
 
@@ -71,6 +72,16 @@ def check_idle_limit(wire: Wire, other: Wire) -> None:
 
 async def test_the_idle_limit_spares_old_versions_and_fetches_that_collect_bytes(tmp_path: Path) -> None:
     await run_check(tmp_path, {"fetch.max.idle.ms": "10"}, check_idle_limit)
+
+
+def check_idle_share_fetch(wire: Wire, _other: Wire) -> None:
+    member = Member(wire, Queue(wire).start_at(0))
+    for _ in range(3):  # a fetch that waits its whole time outlasts the wire's timeout
+        assert member.call(ApiKey.SHARE_FETCH, max_wait_ms=600_000).error_code == ErrorCode.NONE
+
+
+async def test_the_idle_limit_ends_a_share_fetch(tmp_path: Path) -> None:
+    await run_check(tmp_path, {"fetch.max.idle.ms": "10"}, check_idle_share_fetch)
 
 
 def produce_to_new_topics(wires: dict[int, Wire]) -> None:

@@ -113,6 +113,7 @@ class BrokerConfiguration:
         """The last result, since the partitions of one topic are resolved in a row."""
         self._last_moving: tuple[object, frozenset[tuple[UUID, int]]] = (), frozenset()
         self.auto_create_topics = bool(self.value("auto.create.topics.enable"))
+        self.idle_fetch_limit = self.seconds("fetch.max.idle.ms")
         self.has_short_waits = bool(self.value("short.waits.enable"))
 
     def value(self, name: str) -> ConfigValue:

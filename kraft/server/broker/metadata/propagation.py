@@ -7,6 +7,7 @@ partition yet, get a retriable error, and back off for 100 ms or more.
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from typing import Final
 
@@ -34,18 +35,18 @@ class Propagation(Part):
         """See `Part`."""
         handlers.handle(AWAIT_IMAGE, self._answer)
 
-    async def wait(self) -> None:
+    async def wait(self, longest: float = math.inf) -> None:
         """Wait until the linked brokers have this broker's metadata. A large cluster has too many to ask."""
-        image = self._base.metadata.image
-        if self._timeout and not is_large(image):
+        image, timeout = self._base.metadata.image, min(self._timeout, longest)
+        if timeout > 0 and not is_large(image):
             serving = (each.broker_id for each in image.brokers.values() if not each.fenced)
-            await asyncio.gather(*(self._ask(each, image.offset) for each in serving))
+            await asyncio.gather(*(self._ask(each, image.offset, timeout) for each in serving))
 
-    async def _ask(self, broker_id: int, offset: int) -> None:
+    async def _ask(self, broker_id: int, offset: int, timeout: float) -> None:
         peer = self._base.broker_links.peer(broker_id)
         if peer is not None and peer.connected:
             with suppress(PeerError, KafkaError):  # a client that is too quick retries
-                await peer.call(AWAIT_IMAGE, offset, timeout=self._timeout)
+                await peer.call(AWAIT_IMAGE, offset, timeout=timeout)
 
     async def _answer(self, _link: Link, offset: int) -> CallResult:
         await self._base.metadata.wait_until(lambda image: image.offset >= offset, self._timeout)

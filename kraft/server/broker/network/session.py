@@ -49,8 +49,8 @@ class ClientSession:
         """Produced batches by codec, for sampling. Negative after an invalid record."""
         self.listed_partitions: set[tuple[bytes, int]] = set()
         """Partitions whose offsets the client has listed since its last waiting fetch."""
-        self.fetches_with_records = 0
-        """The responses with records since the latest `take_early_response`."""
+        self.filled_fetches = 0
+        """The responses that had records, and their `min_bytes`, since the latest `take_early_response`."""
         self._early_responses = MAX_EARLY_RESPONSES
         self.lost_leaders: dict[int, float] = {}
         """The lost brokers that the client has been told of, with the times at which their links broke."""
@@ -73,10 +73,10 @@ class ClientSession:
 
         An early response makes the client fetch again. A client that always has a second request in flight
         would then spin, and an idle client would fetch more often. So a connection begins with a few early
-        responses, and earns each further one with a response that has records.
+        responses, and earns each further one with a response that has records and reaches its `min_bytes`.
         """
-        earned = min(self._early_responses + self.fetches_with_records, MAX_EARLY_RESPONSES)
-        self._early_responses, self.fetches_with_records = max(earned - 1, 0), 0
+        earned = min(self._early_responses + self.filled_fetches, MAX_EARLY_RESPONSES)
+        self._early_responses, self.filled_fetches = max(earned - 1, 0), 0
         return earned > 0
 
     def offset_listed(self, partition: tuple[bytes, int]) -> None:

@@ -108,3 +108,14 @@ def test_a_busy_reader_saves_up_only_a_few_early_responses(connect: Any, topic: 
     for _ in range(MAX_EARLY_RESPONSES):
         end_a_poll(wire, topic, 1)
     assert_that_a_poll_waits(wire, writer, topic, 1, batch(b"y"))
+
+
+def test_a_response_below_min_bytes_earns_no_early_response(connect: Any, topic: str, batch: Batch) -> None:
+    wire, writer = connect(), connect()
+    writer.produce(topic, batch(b"x"))
+    for _ in range(MAX_EARLY_RESPONSES):
+        poll = wire.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, min_bytes=100_000)
+        behind = wire.request(ApiKey.API_VERSIONS, 1)
+        assert wire.fetched(poll).results[0].records.size == len(batch(b"x"))
+        wire.response(ApiKey.API_VERSIONS, 1, behind)
+    assert_that_a_poll_waits(wire, writer, topic, 1, batch(b"y"))

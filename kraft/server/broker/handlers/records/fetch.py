@@ -114,7 +114,7 @@ class FetchHandler:
         self._selects_by_rack = bool(context.configuration.value("replica.selector.class"))
         self._rack = context.configuration.value("broker.rack")
         self._max_bytes = max_bytes
-        self._idle_limit = min(context.configuration.seconds("fetch.max.idle.ms"), MAX_TIMEOUT)
+        self._idle_limit = min(context.configuration.idle_fetch_limit, MAX_TIMEOUT)
         self._count = context.traffic.fetched
         self._last: _SessionlessFetch | None = None
         self.has_short_waits = context.configuration.has_short_waits
@@ -620,7 +620,7 @@ class _DelayedFetch:
         assert slot is not None
         coalesced, fetched = self._coalesced, self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
-            self._connection.session.fetches_with_records += fetched.size > 0
+            self._connection.session.filled_fetches += fetched.size >= max(fetched.min_bytes, 1)
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
         elif coalesced is not None and coalesced.joined and fetched.is_enough and not fetched.is_urgent:
             self._coalesced = None

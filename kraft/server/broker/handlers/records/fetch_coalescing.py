@@ -159,9 +159,9 @@ class FetchCoalescer:
 
     def note_served(self, fetched: FetchResults, connections: Sequence[ClientConnection]) -> None:
         """Count the connections that get these results towards a linger, and towards early responses."""
-        if fetched.size:
+        if fetched.size and fetched.size >= fetched.min_bytes:
             for connection in connections:
-                connection.session.fetches_with_records += 1
+                connection.session.filled_fetches += 1
         if (partition := fetched.tailed_partition()) is not None:
             self.lingers.served(partition, connections)
 

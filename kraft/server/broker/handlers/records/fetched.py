@@ -48,7 +48,6 @@ class FetchResults:
         "_found",
         "_loaded",
         "_max_bytes",
-        "_min_bytes",
         "_names",
         "_read_committed",
         "_reads",
@@ -57,6 +56,7 @@ class FetchResults:
         "awaited_remote",
         "is_single_look",
         "is_urgent",
+        "min_bytes",
         "on_idle",
         "results",
         "size",
@@ -76,7 +76,7 @@ class FetchResults:
         self._names = names
         self._read_committed = fetch.isolation_level == READ_COMMITTED
         self._max_bytes = min(fetch.max_bytes, max_bytes)
-        self._min_bytes = min(fetch.min_bytes, self._max_bytes)
+        self.min_bytes = min(fetch.min_bytes, self._max_bytes)
         self.is_single_look = fetch.min_bytes <= 0 and fetch.max_wait_ms <= 0
         """Whether the client waits for nothing, and so may not ask again."""
         self.results: list[FetchResult] = []
@@ -105,7 +105,7 @@ class FetchResults:
     @property
     def is_enough(self) -> bool:
         """Whether to respond: enough bytes are found, a result is urgent, or nothing is wanted."""
-        return self._total_found >= self._min_bytes or self.is_urgent or not (self.wanted or self.on_idle)
+        return self._total_found >= self.min_bytes or self.is_urgent or not (self.wanted or self.on_idle)
 
     @property
     def unread(self) -> int:

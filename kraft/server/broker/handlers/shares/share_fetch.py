@@ -60,6 +60,8 @@ class DelayedShareFetch(DelayedAcknowledge):
         self._max_records = message.max_records
         self._is_exact = message.share_acquire_mode == _RECORD_LIMIT
         self._wait = longest_wait(message)
+        if message.max_records > 0 and message.min_bytes <= 1:
+            self._wait = min(self._wait, context.configuration.idle_fetch_limit)
         self._arrived = context.clock.monotonic()
         self._lacks_lease = False
         self.only_watches = message.max_records <= 0

@@ -57,7 +57,8 @@ class CreatePartitionsHandler:
             grown = {result.name for result in reply.topics if result.error_code is ErrorCode.NONE}
             wanted = {topic.name: topic.count for topic in topics if topic.name in grown}
             await self._context.metadata.wait_until(lambda image: _has_all(image, wanted), timeout)
-            await self._context.propagation.wait()
+            if wanted:
+                await self._context.propagation.wait(timeout)
         results = await self._context.turns.collect(
             CreatePartitionsResponse.CreatePartitionsTopicResult(
                 name=result.name, error_code=result.error_code, error_message=result.error_message

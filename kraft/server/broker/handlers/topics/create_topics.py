@@ -54,6 +54,7 @@ class CreateTopicsHandler:
     async def _create(
         self, request: Request, topics: list[_AskedTopic], validate_only: bool, timeout: float
     ) -> list[CreateTopicResult]:
+        deadline = self._context.clock.monotonic() + timeout
         new = await self._context.turns.finish(collect_nested(map(_new_topic, topics)))
         command = CreateTopics(tuple(new), validate_only, quota=self._context.quotas.mutation_quota(request))
         try:
@@ -69,7 +70,8 @@ class CreateTopicsHandler:
         await self._context.metadata.wait_until(
             lambda image: all(topic_id in image.topics.by_id for topic_id in created), timeout
         )
-        await self._context.propagation.wait()
+        if created:
+            await self._context.propagation.wait(deadline - self._context.clock.monotonic())
         return await self._context.turns.collect(
             replace(result, configs=reply.configs_of(result)) for result in reply.topics
         )
