@@ -14,6 +14,7 @@ from kraft.server.broker import broker
 from kraft.server.broker.cluster.registration import registration
 from kraft.server.broker.disks.cluster_memory import ClusterMemory
 from kraft.server.broker.disks.stray_logs import StrayLogs
+from kraft.server.broker.metadata.feed import MetadataFeed
 from kraft.server.broker.transactions.producer_ids import ProducerIds
 from metadata.controller import brokers
 from metadata.controller.commands.all_commands import RegisterBroker
@@ -67,7 +68,11 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "new-cluster-is-joined": Mutant(
         "brokers follow controllers that started with empty disks",
-        ((broker, "registration", _register_with_anybody), (ClusterMemory, "accepts", _agree)),
+        (
+            (broker, "registration", _register_with_anybody),
+            (MetadataFeed, "_is_of_another_cluster", _find_nothing),
+            (ClusterMemory, "accepts", _agree),
+        ),
         Scenario(operation=STRANGE_CONTROLLERS),
     ),
 }
