@@ -686,6 +686,8 @@ class LogContent:
                 else:
                     self.segments.active.save(durable=True)
                     self.snapshots.save(self.end_offset, self.producers)
+                # The next start trusts the indexes that it finds, so none may be missing or outdated.
+                self.storage.sync_directory(self.directory)
                 if self.durability.epochs_changed and not self.epochs.is_guessed:
                     write_epochs(
                         self.storage,

@@ -99,6 +99,24 @@ def test_a_clean_stop_leaves_the_indexes_and_epochs_that_the_next_start_trusts()
     assert files_of(replica, *suffixes) == before
 
 
+def test_a_transaction_that_was_aborted_between_two_clean_stops_stays_aborted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The offset index has its name from the first stop, and a snapshot spares the start the replay."""
+    monkeypatch.setattr("logstore.content.BATCHES_PER_SNAPSHOT", 5)
+    replica = Replica(ONE_SEGMENT, unlucky_disk(DIRECTORY))
+    batches = batches_of(filled(ONE_SEGMENT)[0].log)
+    for part in (batches[:3], batches[3:]):
+        for batch in part:
+            replica.log.append_as_follower(batch)
+        aborted = replica.log.aborted_transactions(0, END)
+        replica.storage.sync_volume(DIRECTORY)
+        replica.close_cleanly()
+        lose_power(replica.storage, keeps_names=not aborted)
+        replica.reopen()
+    assert replica.log.aborted_transactions(0, END) == aborted != []
+
+
 def test_rebuilt_indexes_stay() -> None:
     replica, path = synced(), path_of(DIRECTORY, 0, OFFSET_INDEX)
     replica.close_cleanly()
