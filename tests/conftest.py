@@ -18,6 +18,7 @@ from tests.example_counts import SUITE_EXAMPLES
 from tests.forked_nodes import FORKS
 
 pytest_plugins = ["tests.targets"]
+pytest.register_assert_rewrite("tests.logstore.recovery.answers", "tests.quorum.watched_driver")
 
 settings.register_profile(
     "random",

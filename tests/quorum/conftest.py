@@ -15,6 +15,7 @@ from chaos.simulation.virtual_time import EventQueue
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.driver import QuorumDriver
 from metadata.log import CommittedBatch, Leadership, ProposalOutcome
+from tests.quorum.watched_driver import WatchedDriver
 
 
 class RecordingNode(SimulatedNode):
@@ -153,3 +154,9 @@ MakeCluster = Callable[..., Cluster]
 @pytest.fixture(scope="session")
 def make_cluster() -> MakeCluster:
     return Cluster
+
+
+@pytest.fixture(autouse=True)
+def watched_drivers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each simulated node checks its messages and reports."""
+    monkeypatch.setattr("chaos.quorum.node.QuorumDriver", WatchedDriver)

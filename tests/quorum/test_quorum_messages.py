@@ -12,6 +12,7 @@ from kraft.server.quorum.raft.messages import (
     MAX_INDEX,
     MAX_TERM,
     MalformedMessageError,
+    introduction_of,
     parse,
     parse_introduction,
 )
@@ -204,6 +205,38 @@ def test_each_corrupt_snapshot_is_counted_and_none_is_installed(make_cluster):
     assert (follower.log.counters.malformed_messages, follower.snapshots_seen) == (2, 0)
 
 
-@pytest.mark.parametrize("port", [0, 2**16 - 1])
-def test_a_sender_may_have_any_port(port):
-    assert parse_introduction(2, [0, bytes(16), "host", port])[1].port == port
+NUMBERS = [
+    (name, field)
+    for name, message in GOOD.items()
+    for field, value in message.items()
+    if type(value) is int and name != "append_entries"
+]
+
+
+@pytest.mark.parametrize(("name", "field"), NUMBERS)
+def test_each_number_of_a_message_has_exact_limits(name, field):
+    highest = MAX_TERM if field.endswith("term") else MAX_INDEX
+    for value in (0, highest):
+        assert parse(GOOD[name] | {field: value})[field] == value
+    for value in (-1, highest + 1):
+        with pytest.raises(MalformedMessageError):
+            parse(GOOD[name] | {field: value})
+
+
+@pytest.mark.parametrize(
+    ("place", "allowed", "refused"),
+    [
+        (0, [None, 0, MAX_INDEX], [-1, MAX_INDEX + 1]),
+        (1, [bytes(16)], [bytes(15), bytes(17)]),
+        (2, ["", "h" * 255], ["h" * 256]),
+        (3, [0, 2**16 - 1], [-1, 2**16]),
+    ],
+)
+def test_each_field_of_an_introduction_has_exact_limits(place, allowed, refused):
+    fields = [0, bytes(16), "host", 1]
+    for fields[place] in allowed:
+        generation, member = parse_introduction(0, fields)
+        assert introduction_of(member, generation) == fields
+    for fields[place] in refused:
+        with pytest.raises(MalformedMessageError):
+            parse_introduction(0, fields)

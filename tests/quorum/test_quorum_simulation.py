@@ -18,6 +18,11 @@ from tests.chaos.test_random_histories import COUNTS
 pytestmark = pytest.mark.cluster
 
 
+@pytest.fixture
+def watched_drivers() -> None:
+    """These histories run unwatched, which takes half the time."""
+
+
 @pytest.mark.quick
 def test_one_seed_is_one_history() -> None:
     results = [run_history(11) for _ in range(2)]
