@@ -16,7 +16,7 @@ import itertools
 import json
 import mmap
 import zlib
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,8 +27,6 @@ from tests.mutation.subject import HISTORIES
 
 LONGEST_TEST = 8.0
 """CPU seconds. A longer test does not count."""
-ROUNDS = (0.02, 0.1, 0.5, 2.0, 8.0)
-"""Each module and each layer gets so many CPU seconds, before any gets more."""
 
 
 @dataclass(frozen=True)
@@ -59,14 +57,26 @@ def recorded(file: Path, tests: Tests, live: LiveFunctions, paths: list[str]) ->
     }
 
 
-def cheapest_first(reaches: dict[str, Reach], key: int) -> list[str]:
-    """The tests that reach a statement, in an order in which no module's many tests crowd out another's."""
+def likeliest_first(reaches: dict[str, Reach], key: int, path: str) -> list[str]:
+    """The tests that reach a statement of a file.
+
+    Modules and layers take turns, each with its cheapest tests first. A module's share of the time grows with
+    the file's statements that it reaches, and that few others reach: such a module is about that file.
+    """
+    functions = functions_in(ast.parse(source_of(path)))
+    of_file = {each for name, function in functions for each in keyed_statements(path, name, function)}
+    reaching = sorted((reach.seconds, test) for test, reach in reaches.items() if key in reach)
+    reached: dict[str, set[int]] = defaultdict(set)
+    for _, test in reaching:
+        reached[_group(test)] |= of_file.intersection(reaches[test].keys)
+    rivals = Counter(itertools.chain.from_iterable(reached.values()))
+    shares = {group: sum(1 / rivals[each] for each in keys) for group, keys in reached.items()}
     spent: Counter[str] = Counter()
     places = {}
-    for seconds, test in sorted((reach.seconds, test) for test, reach in reaches.items() if key in reach):
+    for seconds, test in reaching:
         group = _group(test)
         spent[group] += seconds
-        places[test] = bisect.bisect(ROUNDS, spent[group]), group
+        places[test] = spent[group] / shares[group]
     return sorted(places, key=places.__getitem__)
 
 

@@ -44,9 +44,19 @@ TESTS = [
     *_modules("tests/coordinator", "test_*"),
     *_modules(
         "tests/chaos",
-        "test_byte_sweep test_coordinator_doubts test_erased_batches test_later_incarnation"
-        " test_replication_transcripts test_serving_replicas test_stop_during_a_write test_syncs_in_threads",
+        "test_append_threads test_byte_sweep test_coordinator_doubts test_erased_batches"
+        " test_later_incarnation test_partial_disconnects test_replication_transcripts test_serving_replicas"
+        " test_stop_during_a_write test_syncs_in_threads",
     ),
+    *_modules("tests/broker/network", "test_long_produces_and_leadership test_truncated_slices"),
+    *_modules("tests/bucket", "reads/test_remote_reader restore/test_building upload/test_upload_histories"),
+    *_modules(
+        "tests/bucket/tiers", "test_head* test_offload_invariants test_queued_offloads test_two_starts"
+    ),
+    *_modules("tests/mirrors", "test_mirror_invariants"),
+    *_modules("tests/syncs", "test_brokers test_journals test_log_directories test_logs"),
+    *_modules("tests/takeover", "test_linking"),
+    "tests/broker/cluster",
     "tests/broker/coordination",
     "tests/broker/disks",
     "tests/broker/handlers",
@@ -63,7 +73,13 @@ TESTS = [
 TARGETS = ("test", "test-rest", "test-full")
 """Only tests that CI runs count."""
 
-HISTORIES = {"quorum": 100, "replication": 24, "cluster": 12, "damage": 12, "disks": 2, "operations": 2}
+HISTORIES = {
+    "quorum": 100,
+    "replication": 24,
+    "cluster": 12,
+    "damage": 12,
+    **dict.fromkeys(("bucket", "disks", "mirrors", "operations"), 2),
+}
 """So many of CI's first seeds of each layer count as one test each."""
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from tests.mutation.forks import Run, Tests
 from tests.mutation.functions import LiveFunctions
 from tests.mutation.mutants import Mutant
-from tests.mutation.reach import Reach, cheapest_first
+from tests.mutation.reach import Reach, likeliest_first
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Trials:
 
     def verdict(self, mutant: Mutant) -> Verdict:
         """A failure counts only if the same test passes without the mutant, in another fork."""
-        reaching = cheapest_first(self.reaches, mutant.statement[0])
+        reaching = likeliest_first(self.reaches, mutant.statement[0], mutant.path)
         left = {test: self._hangs_after(test) for test in reaching}
         passed, seconds = 0, 0.0
         for _ in reaching:  # a failure that does not count ends its fork
