@@ -7,6 +7,8 @@ from functools import partial
 import cbor2
 import pytest
 
+from metadata.log import ProposalOutcome
+
 
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("seed", range(8))
@@ -242,3 +244,25 @@ def test_each_election_is_counted(make_cluster):
         cluster.network.heal_all()
         cluster.run(2.0)
     assert sum(node.log.counters.elections for node in cluster.nodes) >= cluster.leader().log.term > 5
+
+
+def test_a_new_address_reaches_the_owner_at_once_and_ends_no_candidacy(make_cluster):
+    cluster = make_cluster(3)
+    cluster.until(lambda: any(node.log.term for node in cluster.nodes))
+    candidate = next(node for node in cluster.nodes if node.log.term)
+    moved = cluster.others(candidate)[0].node_id
+    candidate.log.suggest({**candidate.log.addresses, moved: ("elsewhere", 9093)})
+    assert moved not in candidate._links.connected()
+    assert (cluster.leader(), candidate.log.term) == (candidate, 1)
+
+
+def test_a_write_that_fails_after_the_stop_is_no_failure_of_the_node(make_cluster):
+    cluster = make_cluster(1)
+    node = cluster.leader()
+    cluster.run(0.1)
+    node.storage.fail_syncs()
+    outcomes = cluster.propose(node, [b"a"])
+    cluster.until(lambda: node.log.log.is_writing)
+    node.log.stop()
+    cluster.run(0.1)  # a simulated node raises its failure
+    assert outcomes == [ProposalOutcome.UNKNOWN]

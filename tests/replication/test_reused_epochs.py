@@ -10,7 +10,7 @@ from logstore.config import LogConfig
 from metadata.image import PartitionImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
-from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, leader_checksum, truncate_if_different
+from replication.reused_epochs import ASK_AGAIN, NO_CHECKSUM, batch_to_compare, leader_checksum, truncate_if_different
 from replication.settings import ReplicationSettings
 from tests.replication.conftest import Bench
 from tests.rotten_logs import COMPACTED, NOW_MS, Replica
@@ -62,7 +62,9 @@ def test_a_comparison_truncates_the_batches_of_a_reused_epoch(
         replica.update(LED_BY_1, lambda _: 0, 0.0)
     for _ in range(3):
         batch = batch_to_compare(follower)
-        truncate_if_different(follower, batch, leader_checksum(leader, batch))
+        checksum = leader_checksum(leader, batch)
+        is_reused = truncate_if_different(follower, batch, checksum)
+        assert is_reused == (isinstance(checksum, int) and follower.log.end_offset <= batch.offset)
     assert (follower.log.end_offset, follower.needs_comparison) == (kept, asks_again)
 
 
@@ -146,3 +148,9 @@ def test_a_former_leader_compares_only_outside_the_isr(stays_in_sync: bool) -> N
     bench.apply_metadata()
     bench.fetch(2, 1)
     assert bench.brokers[2].replicas.fetchers[1].uncompared == ([] if stays_in_sync else [bench.partition(2)])
+
+
+def test_a_broker_that_does_not_lead_yet_proves_no_reuse() -> None:
+    follower = replica_of("0a", 2)
+    assert not truncate_if_different(follower, batch_to_compare(follower), ASK_AGAIN)
+    assert (follower.log.end_offset, follower.needs_comparison) == (1, True)

@@ -98,3 +98,21 @@ async def test_a_marker_waits_for_its_followers_until_the_timeout(waited: float,
     leader.purgatory.expire(leader, bench.now + waited)
     bench.fetch(2, 1, times=2)
     assert await written == [[code]]
+
+
+class BusyTwice(Refusing):
+    """A group coordinator whose own batches go first, although its log is idle."""
+
+    calls = 0
+
+    def complete(self, index: int, marker: TransactionMarker) -> Any:
+        self.calls += 1
+        return None if self.calls <= 2 else super().complete(index, marker)
+
+
+async def test_a_marker_waits_for_the_batches_of_the_group_coordinator(make_replica: Any, clock: Any) -> None:
+    replica = make_replica("offsets")
+    replicas: Any = SimpleNamespace(find=lambda *_: replica.partition)
+    writer = MarkerWriter(replicas, BusyTwice(ErrorCode.INVALID_PRODUCER_EPOCH), clock, pytest.fail)
+    marker = Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, ((CONSUMER_OFFSETS, 3),))
+    assert await writer.write([marker]) == [[ErrorCode.INVALID_PRODUCER_EPOCH]]

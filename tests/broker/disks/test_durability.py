@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import random
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -77,6 +78,16 @@ class Hosted:
             if self.by_key(partition.key) is partition:
                 partition.synced(end, now)
         return []
+
+
+class Notified:
+    """A `Watcher` that lists its notices."""
+
+    def __init__(self) -> None:
+        self.partitions: list[LocalReplica] = []
+
+    def notify(self, partition: LocalReplica) -> None:
+        self.partitions.append(partition)
 
 
 class PausedRemovals(DeletedLogs):
@@ -449,3 +460,18 @@ async def test_a_restarted_broker_does_not_wait_a_whole_interval_for_retention(m
     here = broker.host("here", 1)
     async with running(broker):
         await until(lambda: here.log.start_offset, lambda start: start == 9)
+
+
+async def test_retention_is_logged_and_tells_the_followers_of_a_partition_with_a_bucket(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO)
+    broker = Broker()
+    plain, backed_up = broker.host("plain", 1), broker.host("backed-up", 2)
+    backed_up.configure(ReplicationSettings(has_bucket=True))
+    watcher = Notified()
+    plain.watchers[watcher] = backed_up.watchers[watcher] = None
+    async with running(broker):
+        await broker.deleted.removing.wait()
+    assert watcher.partitions == [backed_up]
+    assert caplog.messages.count("log.retained") == 2

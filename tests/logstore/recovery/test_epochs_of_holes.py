@@ -115,7 +115,8 @@ def test_the_placeholder_of_deleted_records_ends_with_its_segment(do_all) -> Non
     verify_all(log, do_all)
     log.request_start(end)
     assert answer(log.repair_segment(0, 1000), [], do_all)
-    assert read_header(read_whole(replica.storage, replica.segments()[0])).next_offset == end
+    placeholder = read_header(read_whole(replica.storage, replica.segments()[0]))
+    assert (placeholder.next_offset, placeholder.partition_leader_epoch) == (end, 0)
 
 
 def test_a_batch_of_the_latest_epoch_needs_no_checkpoint() -> None:
