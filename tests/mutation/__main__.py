@@ -23,7 +23,7 @@ from tests.mutation import reach
 from tests.mutation.forks import Tests
 from tests.mutation.functions import LiveFunctions
 from tests.mutation.mutants import Mutant, mutants_of, shuffled
-from tests.mutation.subject import AREAS, HISTORIES, ROOT, TARGETS, TESTS, matching
+from tests.mutation.subject import AREAS, HISTORIES, ROOT, TARGETS, TESTS, UNFIT, matching
 from tests.mutation.trial import Trials, Verdict
 
 PATHS = {area: matching(patterns) for area, patterns in AREAS.items()}
@@ -138,7 +138,8 @@ def main() -> int:
         with tempfile.TemporaryDirectory(prefix="mutation-") as temporary:
             tempfile.tempdir = temporary
             targets = [f"--target={target}" for target in TARGETS]
-            arguments = [*PYTEST_FLAGS, *targets, "-k", options.k, *matching(TESTS)]
+            unfit = [f"--deselect={test}" for test in UNFIT]
+            arguments = [*PYTEST_FLAGS, *targets, *unfit, "-k", options.k, *matching(TESTS)]
             status = pytest.main(arguments, [Trying(due, options, file)])
     _report(sample, _latest_verdicts(file))
     return status

@@ -70,6 +70,9 @@ TESTS = [
 ]
 """Patterns of files and folders. A mutant exists only in one process and its forks, and not in real nodes."""
 
+UNFIT = ["tests/quorum/test_quorum_simulation.py::test_a_history_is_the_same_in_every_process"]
+"""These tests compare their process with a new one. They would fail because that process lacks the mutant."""
+
 TARGETS = ("test", "test-rest", "test-full")
 """Only tests that CI runs count."""
 
