@@ -297,3 +297,24 @@ def save_a_start_that_followers_learn_late() -> None:
 
 def test_saving_a_start_is_retried_until_all_replicas_have_it() -> None:
     in_a_child(save_a_start_that_followers_learn_late)
+
+
+def save_a_start_without_a_link() -> None:
+    site = Site()
+    site.append(2)
+    site.operate(partial(delete_records, site.leader, 2))
+    replica, process = site.replica_on(site.leader), site._machines[site.leader].process
+    starts, saved = process.broker.context.durable_starts, []
+
+    async def save() -> None:
+        saved.append(await starts.save({replica: 2}, 0.0))
+        starts._base.broker_links.peer = lambda _: None  # as while the broker stops
+        saved.append(await starts.save({replica: 2}, 0.0))
+
+    process.loop.call_soon(lambda: process.spawn(save()))
+    site._await("no answer", 15.0, lambda: len(saved) == 2)
+    assert saved == [True, False]
+
+
+def test_a_follower_that_cannot_be_asked_has_not_saved_a_start() -> None:
+    in_a_child(save_a_start_without_a_link)

@@ -257,3 +257,16 @@ def test_an_index_gives_the_same_transactions_from_its_bytes(offset: int) -> Non
     for fields in ((7, 0, 2, 1), (8, 1, 5, 6)):
         index.append(AbortedTransaction(*fields))
     assert list(stored_from(index.encode(), offset)) == list(index.decided_from(offset))
+
+
+def test_a_roll_leaves_the_sync_of_its_index_to_the_log_and_a_new_index_gets_a_checksum(
+    memory: MemoryStorage,
+) -> None:
+    index = AbortedTransactions()
+    index.append(AbortedTransaction(7, 0, 1, 2))
+    memory.make_directory("/log")
+    memory.fail_syncs()
+    (path,) = index.save(memory, "/log", 0, durable=False)
+    memory.remove(path.replace(".txnindex", ".txncrc"))
+    for is_new in (True, False):
+        assert list(AbortedTransactions.load(memory, "/log", 0, is_new=is_new)) == list(index)

@@ -439,3 +439,7 @@ def test_old_snapshots_are_thinned_out_towards_the_segments_start(memory: Memory
         snapshots.save(offset, ProducerStates())
     snapshots.prune([0])
     assert snapshots.offsets() == [32, 48, 56, 60, 62, 63, 64]
+
+
+def test_a_date_has_passed_from_the_moment_of_its_expiry() -> None:
+    assert [ProducerExpiry(now_ms, 10).has_passed(5) for now_ms in (14, 15)] == [False, True]

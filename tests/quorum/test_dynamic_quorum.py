@@ -422,6 +422,7 @@ def test_former_voters_stop_when_they_meet_the_recovered_quorum(make_cluster, is
     for node in former:
         node.start()
         assert b"of a second quorum" in b"".join(node.storage.contents(node.repair.aside).values())
+        assert node.log._store.identity.origin == survivor.origin, "it must not join another cluster"
         assert change(cluster, "add_voter", node.log.own) is None
     assert [node.records for node in cluster.nodes] == [[b"kept", b"new"]] * 3
     assert survivor.log.voters.former == ()

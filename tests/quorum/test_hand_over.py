@@ -100,3 +100,10 @@ def test_a_leader_does_not_wait_for_voters_that_are_gone(make_cluster: MakeClust
         follower.crash(power_lost=False)
     assert cluster.until(lambda: bool(ended)) < AT_ONCE
     assert not leader.log.resign()
+
+
+def test_a_stop_ends_the_wait_for_a_hand_over(make_cluster: MakeCluster) -> None:
+    _, leader = settled(make_cluster, seed=1)
+    ended = resign(leader)
+    leader.log.stop()
+    assert len(ended) == 1

@@ -241,3 +241,45 @@ def test_a_follower_that_is_always_a_little_behind_counts_as_caught_up_a_little_
     assert leader.log._reception.caught_up_at(peer) == pytest.approx(
         times[-2] + leader.log._clock() - times[-1]
     )
+
+
+@pytest.mark.parametrize("alone_since", [None, 5])
+@pytest.mark.parametrize("their_index", [6, 7, 8])
+def test_only_a_node_with_other_voters_can_get_a_later_commit(alone_since, their_index):
+    own, theirs = CommittedEntry(7, 2, None, alone_since), CommittedEntry(their_index, 3, None, None)
+    assert guard.may_lag(own, theirs) == ((alone_since, their_index) == (None, 8))
+
+
+@pytest.mark.parametrize(
+    ("anchor", "committed"), [((3, 2), 3), ((4, 2), 4), ((3, 1), 2), ((5, 2), 2), ((1, 1), 2)]
+)
+def test_a_commit_of_an_earlier_process_counts_if_the_log_has_its_entry(anchor, committed):
+    journal = journal_of([1, 1, 2, 2])
+    journal.anchor = anchor
+    assert journal.surely_committed(2) == committed
+
+
+def sent_in_answer(cluster, node, peer, message):
+    sent = []
+    cluster.network.on_send = lambda _sender, _receiver, payload: sent.append(cbor2.loads(payload))
+    node.do(lambda: node.log.receive(peer.node_id, message))
+    return sent
+
+
+def test_a_deposed_leader_is_told_the_term(make_cluster):
+    cluster = make_cluster(3)
+    leader = cluster.leader()
+    cluster.run(0.5)
+    follower, deposed = cluster.others(leader)
+    sent = sent_in_answer(cluster, follower, deposed, append(1, 0, [], term=leader.log.term - 1))
+    assert [(each["type"], each["term"]) for each in sent] == [("stale_term", leader.log.term)]
+
+
+def test_a_follower_that_rejects_entries_gets_the_earlier_ones_at_once(make_cluster):
+    cluster = make_cluster(3)
+    cluster.commit([b"a"])
+    cluster.run(0.5)
+    leader = cluster.leader()
+    fields = {"term": leader.log.term, "next_node_idx": 2, "success": False, "reset": True}
+    sent = sent_in_answer(cluster, leader, cluster.others(leader)[0], {"type": "next_node_idx", **fields})
+    assert 1 in [each["prevLogIdx"] for each in sent]

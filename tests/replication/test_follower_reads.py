@@ -143,6 +143,7 @@ def test_the_leader_chooses_a_near_in_sync_follower_that_has_the_offset(filled: 
     filled.fetch(2, 1, times=2)
     assert leader.choose_follower(0, near(2, 3)) == 2
     assert leader.choose_follower(4, near(3)) == -1
+    assert leader.choose_follower(4, near(2)) == 2, "a consumer at the end waits at the follower"
     filled.fence(2)
     filled.apply_metadata()
     assert leader.choose_follower(0, near(2)) == -1

@@ -197,6 +197,14 @@ def test_a_call_is_bounded(queue: MarkerQueue) -> None:
     assert len(rest.marker.partitions) == 1
 
 
+def test_the_transactions_of_a_call_share_its_bound(queue: MarkerQueue) -> None:
+    many = [("t", index) for index in range(MAX_PARTITIONS - 1)]
+    for producer in (8, 9):
+        queue.add(INDEX, decided(*many, producer=producer))
+    ((_, entries),) = queue.take(Leaders(dict.fromkeys(many, 1)), always)
+    assert [len(entry.marker.partitions) for entry in entries] == [MAX_PARTITIONS - 1, 1]
+
+
 # -- the sender -----------------------------------------------------------------------------------
 
 

@@ -22,6 +22,7 @@ from logstore.disk.storage import LocalStorage, Storage, StorageError
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.power_losses import lose_power, unlucky_disk
 
 ROOT = "data"
 TOPIC_ID = UUID(int=5)
@@ -75,9 +76,12 @@ class Broker(list[LocalReplica]):
             each.log.append_as_leader(bytearray(build_batch([(1, None, b"v")])), each.log.end_offset, 1)
         return self
 
-    async def stop(self, *, summarizes: bool = True) -> None:
+    def syncs(self) -> LogSyncs:
         stalls = StallDetector(1000.0, 1000.0, lambda *_: None, lambda: 0.0)
-        syncs = LogSyncs(self, self.directories, SystemClock(), stalls, print, print)
+        return LogSyncs(self, self.directories, SystemClock(), stalls, print, print)
+
+    async def stop(self, *, summarizes: bool = True) -> None:
+        syncs = self.syncs()
         if summarizes:
             self.directories.prepare_summaries(self)
         await syncs.sync_for_stop()
@@ -149,6 +153,26 @@ async def test_many_logs_share_one_sync_and_untouched_logs_need_none() -> None:
     storage.fail_syncs(1, path="/t-")
     await broker.stop()
     assert storage.volume_syncs == 1
+
+
+@pytest.mark.parametrize(
+    ("count", "volume_syncs"), [(LOGS_FOR_VOLUME_SYNC - 1, 0), (LOGS_FOR_VOLUME_SYNC, 1)]
+)
+async def test_only_many_logs_are_worth_a_sync_of_the_volume(count: int, volume_syncs: int) -> None:
+    storage = Watched()
+    broker = Broker(storage, count).write()
+    await broker.syncs().sync_many(broker)
+    assert ({each.log.recovery_point for each in broker}, storage.volume_syncs) == ({1}, volume_syncs)
+
+
+@pytest.mark.parametrize("covers", [None, lambda file: file.path != SEGMENT], ids=["no such call", "a link"])
+async def test_the_files_that_a_sync_of_the_volume_has_missed_are_synced(covers: Any) -> None:
+    storage = unlucky_disk(ROOT)
+    storage.sync_volume = lambda _directory: covers
+    broker = Broker(storage, LOGS_FOR_VOLUME_SYNC).write()
+    await broker.syncs().sync_many(broker)
+    lose_power(storage, keeps_names=True)
+    assert len(read_whole(storage, SEGMENT)) == broker[0].log.size
 
 
 async def test_a_failed_sync_of_the_volume_leaves_no_clean_marker() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
+from replication.follower import OfflineRole
 from replication.partition import LocalReplica
 from tests.produce_requests import CLOCK, OwnHandler, RecordingConnection, give_to, led_partition
 from tests.served_logs import finish_changes, serve
@@ -111,3 +112,12 @@ async def test_the_small_batches_of_a_request_are_queued_together_and_end_separa
         await finish_write(replica)
         acknowledge_all(replica)
     assert await outcomes(sent) == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1), (0, 0), (0, 0)]
+
+
+def test_a_leader_whose_log_start_is_about_to_rise_steps_down_for_its_new_epoch() -> None:
+    """Only a write in progress is a reason to keep the old epoch."""
+    replica = led_partition("t", keeps_manifest=True)
+    replica.append(batch(10), 1, CLOCK.monotonic(), CLOCK.wall_ms())
+    serve(replica.log).request_start(1)
+    give_to(replica, 1, epoch=2)
+    assert replica.role == OfflineRole(2)

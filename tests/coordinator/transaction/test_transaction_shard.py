@@ -21,7 +21,7 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.deadlines import Deadlines
 from coordinator.transaction.formats import decode_key, encode_key, encode_value
-from coordinator.transaction.shard import TransactionShard
+from coordinator.transaction.shard import ENDING_SIZE, TransactionShard
 from coordinator.transaction.states import (
     MAX_EPOCH,
     TRANSACTION_V2,
@@ -31,6 +31,7 @@ from coordinator.transaction.states import (
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
+from logstore.timers import FIRST_EXPIRY_CHECK
 
 NOW_MS = 1_700_000_000_000
 HOUR = 3_600_000
@@ -590,3 +591,37 @@ def test_deadlines_keep_their_order_when_the_stale_ones_are_dropped() -> None:
     for at in range(10, 1000):
         deadlines.set("busy", float(at))
         assert deadlines.next() == 1.0
+
+
+def test_the_first_check_for_expiry_comes_early_only_if_ids_were_loaded(desk: Desk) -> None:
+    for wait in (TransactionSettings().expiration_interval, FIRST_EXPIRY_CHECK):
+        desk.shard = TransactionShard(TransactionSettings(), desk.epoch)
+        for record in desk.log:
+            desk.shard.replay(record)
+        desk.shard.loaded(desk.now, desk.now_ms)
+        assert desk.shard.next_deadline() == desk.now + wait
+        desk.init(spare=9)
+
+
+def test_an_id_whose_tombstone_was_refused_expires_later(desk: Desk) -> None:
+    desk.init(spare=9)
+    for weeks in (2, 4):
+        seconds = weeks * 7 * 24 * 3600
+        (decision,) = desk.shard.tick(desk.now + seconds, desk.now_ms + 1000 * seconds)
+        assert decision is not None
+        assert decision.records == (LogRecord(encode_key("pay"), None),)
+
+
+def test_a_transaction_may_fill_its_room_exactly(desk: Desk) -> None:
+    producer = desk.init(spare=9)
+    desk.room = size_of(
+        desk.shard.add_partitions(AddPartitions("pay", producer, frozenset({P0})), 0, 0).records
+    )
+    desk.room += ENDING_SIZE
+    desk.add(producer, P0)
+    assert desk.status() is TransactionStatus.ONGOING
+
+
+def test_a_duration_of_zero_lists_only_transactions_that_have_begun(desk: Desk) -> None:
+    desk.init(spare=9)
+    assert desk.shard.listing(ListFilter(min_duration_ms=0), desk.now_ms) == []

@@ -297,3 +297,9 @@ def test_one_offer_serves_all_damaged_batches_that_it_covers(do_all: DoAll) -> N
         else:
             do_all([step])
     assert (wanted, batches_of(harmed.log)) == ([0], batches_of(healthy.log))
+
+
+def test_an_empty_log_needs_no_scrub() -> None:
+    integrity = Replica().log.integrity
+    integrity.mark_all_unchecked()
+    assert not integrity.needs_scrub

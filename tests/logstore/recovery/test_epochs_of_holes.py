@@ -146,3 +146,45 @@ def test_a_compacted_range_is_wanted_only_from_the_log_start_on(do_all) -> None:
                 break
             do_all([step])
     assert step.offset == 2
+
+
+def with_hole(epochs: str, hole: int, *, keeps_checkpoint: bool) -> Replica:
+    """A log with one record of each epoch, and without entries. The batch at `hole` is corrupt."""
+    replica = Replica()
+    for epoch in epochs:
+        append(replica.log, 0, int(epoch))
+    size, (path,) = replica.log.size // len(epochs), replica.segments()
+    replica.close_cleanly()
+    replica.storage.flip_bit(path, 8 * (hole * size + 70))
+    if not keeps_checkpoint:
+        replica.storage.remove(f"{DIRECTORY}/{LEADER_EPOCHS}")
+    replica.log = replica.open(recovery_point=len(epochs))
+    return replica
+
+
+def test_a_hole_that_is_given_up_keeps_its_own_epoch(do_all) -> None:
+    log = with_hole("01233", 2, keeps_checkpoint=True).log
+    verify_all(log, do_all)
+    assert answer(log.repair_segment(0, 1000, range(2, 3)), [], do_all)
+    assert [read_header(batch).partition_leader_epoch for batch in batches_of(log)] == [0, 1, 2, 3, 3]
+
+
+def test_no_truncation_lifts_the_bar_of_guessed_epochs() -> None:
+    log = with_hole("01233", 2, keeps_checkpoint=False).log
+    log.truncate_to(1)
+    assert log.is_barred
+
+
+def test_a_checkpoint_with_a_checksum_outweighs_a_batch() -> None:
+    """No checksum covers the epoch of a batch."""
+    (replica,) = filled(SMALL)
+    epochs = replica.log.view.epochs
+    rot(replica, replica.segments()[0], 15)
+    assert replica.log.view.epochs == epochs
+
+
+def test_a_failed_read_right_behind_known_damage_is_damage_too(do_all) -> None:
+    log = with_hole("00000", 2, keeps_checkpoint=True).log
+    verify_all(log, do_all)
+    log.integrity.unreadable(3)
+    assert [offset for each in log.integrity.ranges for offset in range(each.start, each.end)] == [2, 3]

@@ -20,6 +20,7 @@ from metadata.controller.commands.all_commands import (
     NewPartitions,
     NewTopic,
     ReplicaAssignment,
+    ShortenedLog,
     Tick,
 )
 from metadata.controller.commands.client_commands import (
@@ -152,6 +153,15 @@ def test_no_image_has_a_lower_min_isr_together_with_outdated_eligible_replicas()
     assert longest_step(cluster, setting("min.insync.replicas", "2")) < MAX_CALLS
     first = next(each for each in images if each.configs.cluster_defaults["min.insync.replicas"] == "2")
     assert [topic.name for topic in first.topics if topic.partitions[0].elr] == ["t7"]
+
+
+def test_a_report_of_many_shortened_logs() -> None:
+    cluster = below_min_isr(1, 2000)
+    (topic,) = cluster.image.topics
+    logs = tuple(ShortenedLog(topic.topic_id, number, True) for number in range(2000))
+    report = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset, want_fence=True, shortened_logs=logs)
+    assert longest_step(cluster, report) < MAX_CALLS
+    assert not any(each.elr for topic in cluster.image.topics for each in topic.partitions)
 
 
 def test_a_topic_that_is_deleted_between_steps_gets_no_config() -> None:
