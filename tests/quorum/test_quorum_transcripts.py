@@ -104,6 +104,11 @@ TRANSCRIPTS = {
 """The number of voters, and the bug, described by the assertion that it fails."""
 
 
+@pytest.fixture
+def watched_drivers() -> None:
+    """A transcript must notice its bug by itself. A watched driver would fail earlier."""
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("transcript", TRANSCRIPTS)
 def test_a_transcript_fails_only_with_its_bug(make_cluster, transcript, seed):
