@@ -10,7 +10,13 @@ from logstore.config import LogConfig
 from metadata.image import PartitionImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
-from replication.reused_epochs import ASK_AGAIN, NO_CHECKSUM, batch_to_compare, leader_checksum, truncate_if_different
+from replication.reused_epochs import (
+    ASK_AGAIN,
+    NO_CHECKSUM,
+    batch_to_compare,
+    leader_checksum,
+    truncate_if_different,
+)
 from replication.settings import ReplicationSettings
 from tests.replication.conftest import Bench
 from tests.rotten_logs import COMPACTED, NOW_MS, Replica
