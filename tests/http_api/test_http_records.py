@@ -16,6 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kraft.client.cluster import ClusterClient
+from kraft.client.producing.lanes import Lane
 from kraft.client.transactions import TransactionalProducer
 from kraft.server.http_api import budget, call, clients
 from kraft.server.http_api.producing import v3
@@ -46,6 +47,25 @@ async def test_keys_choose_javas_partitions(start: Start) -> None:
         "key_schema_id": None,
         "value_schema_id": None,
     }
+
+
+async def test_a_post_gives_each_partition_few_batches_in_the_order_of_its_records(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, api = await start(OPEN | {"num.partitions": "50"})
+    batches, note_sent = [], Lane.note_sent
+    monkeypatch.setattr(Lane, "note_sent", lambda *args: (batches.append(1), note_sent(*args)))
+    await api.ask("/topics/t", {"records": [{"partition": each} for each in range(50)]}, v2("json"))
+    records = [{"key": number, "value": number} for number in range(2000)]
+    for posted in (records, [*records[:99], {"value": 99}, *records[100:]]):
+        results = (await api.ask("/topics/t", {"records": posted}, v2("json")))["offsets"]
+        for partition in range(50):
+            offsets = [each["offset"] for each in results if each["partition"] == partition]
+            assert offsets == sorted(set(offsets))
+        assert posted is not records or 100 <= len(batches) < len(records) / 4
+    last = results[-1]
+    page = await api.ask(f"/topics/t/partitions/{last['partition']}/records?offset={last['offset']}")
+    assert page["records"][0]["value"] == 1999
 
 
 async def test_a_bad_request_stores_nothing(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -27,7 +28,13 @@ from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, StallTimer
 from kraft.client.consuming.decoding import Decoded, Packed, decode
-from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, mark_failed, send_fetch
+from kraft.client.consuming.fetch_requests import (
+    SESSION_ERRORS,
+    FetchRequestOptions,
+    LeaderFetches,
+    LedPartitions,
+    mark_failed,
+)
 from kraft.client.consuming.leader_check import LeaderCheck
 from kraft.client.consuming.offset_lookup import (
     NO_EPOCH,
@@ -103,6 +110,8 @@ class Fetcher:
         self._held: set[TopicPartition] = set()
         self.recreated: set[TopicPartition] = set()
         """Partitions whose topic was recreated after `add`. These partitions are not fetched."""
+        self.moved: dict[TopicPartition, None] = {}
+        """The partitions whose position may have changed. An owner removes those that it has looked at."""
         self._cluster = cluster
         self._options = options
         self._bell = bell
@@ -110,6 +119,11 @@ class Fetcher:
         self._leaders = LeaderCheck(cluster, bell)
         self._purpose = cluster.new_purpose("fetch")
         self._tracked: dict[TopicPartition, PartitionBuffer] = {}
+        self._awake = self._tracked
+        """The partitions that do not rest in a fetch session. While none rests, this is `_tracked` itself."""
+        self._fetches: dict[int, LeaderFetches] = defaultdict(LeaderFetches)
+        self._basis: tuple[object, ...] = ()
+        """A copy of the metadata on which the fetch sessions rely."""
         self._takable: dict[TopicPartition, None] = {}
         """The partitions that may have records or an error, the least recently served first."""
         self._polls = 0
@@ -142,6 +156,11 @@ class Fetcher:
         """The next offset of each assigned partition, with the leader epoch of the preceding record."""
         return {key: each.position for key, each in self._tracked.items() if each.position is not UNRESOLVED}
 
+    def positions_of(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
+        """The `positions` of some assigned partitions."""
+        found = ((each, self._tracked[each].position) for each in partitions)
+        return {each: position.offset for each, position in found if position is not UNRESOLVED}
+
     def lag(self, offsets: Mapping[TopicPartition, int]) -> int | None:
         """The distance from `offsets` to the high watermarks of the latest fetches; None before the first."""
         lags = [
@@ -166,17 +185,21 @@ class Fetcher:
     ) -> None:
         """Read these partitions too, from these offsets. With `topic_ids`, never read a recreated topic."""
         for partition, found in positions.items():
+            self._end_sessions()
             topic_id = self.topic_id(partition) if topic_ids is None else topic_ids[partition.topic]
             self._tracked[partition] = PartitionBuffer(
                 found, found, topic_id, replacements=self._cluster.replacements
             )
+            self.moved[partition] = None
         self._bell.ring()
 
     def remove(self, partitions: Iterable[TopicPartition]) -> None:
         """Stop reading these partitions."""
         for partition in partitions:
+            self._end_sessions()
             self.paused.discard(partition)
             self.recreated.discard(partition)
+            self.moved.pop(partition, None)
             self._backoffs.pop(partition, None)
             if (tracked := self._tracked.pop(partition, None)) and tracked.asking:
                 tracked.asking.cancel()
@@ -198,7 +221,8 @@ class Fetcher:
 
     async def close(self) -> None:
         """Cancel all fetches and close their connections."""
-        self._tracked = {}
+        self._tracked, self.moved = {}, {}
+        self._end_sessions()
         self._cluster.close_purpose(self._purpose)
         await asyncio.gather(*self._stop(), return_exceptions=True)
 
@@ -213,8 +237,8 @@ class Fetcher:
     def poll(self, max_records: int | None = None) -> list[Fetched]:
         """`take`, with `start` as often as that is needed.
 
-        `start` visits every partition. While records are buffered, it therefore runs only in some of the
-        polls. New metadata need a visit at once, because a new leader may lack the buffered records.
+        `start` visits every partition that does not rest. While records are buffered, it therefore runs only
+        in some of the polls. New metadata need a visit at once, because a new leader may lack these records.
         """
         cluster, now = self._cluster, asyncio.get_running_loop().time()
         is_new = self._metadata != (cluster.refreshed_at, cluster.replacements)
@@ -223,9 +247,7 @@ class Fetcher:
             self.start()
             fetched = self.take(max_records)
         self._polls += 1
-        is_due = (
-            self._polls * _VISITS_PER_POLL >= len(self._tracked) or now > self._started_at + _LONGEST_REST
-        )
+        is_due = self._polls * _VISITS_PER_POLL >= len(self._awake) or now > self._started_at + _LONGEST_REST
         if fetched and is_due:
             self.start()
         return fetched
@@ -236,12 +258,14 @@ class Fetcher:
         self._metadata = self._cluster.refreshed_at, self._cluster.replacements
         self._leaders.look()
         self._unpack()
-        wanted: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
+        wanted: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {
+            node_id: {} for node_id in self._check_sessions() if node_id not in self._in_flight
+        }
         unplaced: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
         stale: set[TopicPartition] = set()
         backlogged: set[int] = set()
         buffered = 0
-        for partition, tracked in self._tracked.items():
+        for partition, tracked in self._awake.items():
             if tracked.replacements != self._cluster.replacements:
                 self._leave_former_cluster(tracked)
             if (
@@ -277,6 +301,41 @@ class Fetcher:
         if stale := stale - self._refreshing:
             self._refreshing |= stale
             self._spawn(self._refresh(sorted(stale)))
+
+    def _check_sessions(self) -> list[int]:
+        """The leaders of resting partitions. New metadata or a closed connection end the fetch sessions."""
+        cluster = self._cluster
+        sessions = {node_id: each for node_id, each in self._fetches.items() if each.has_session}
+        if not sessions:
+            return []
+        is_moved = any(
+            each.connection is not cluster.connected(node_id, self._purpose)
+            for node_id, each in sessions.items()
+        )
+        if is_moved or self._basis != (cluster.replacements, cluster.brokers, cluster.topics):
+            self._end_sessions()
+            return []
+        for partition in sorted((self.paused | self._held).difference(self._awake)):
+            for each in sessions.values():
+                if partition in each.led:
+                    self._wake(partition, each)
+        return [node_id for node_id, each in sessions.items() if len(each.awake) < len(each.led)]
+
+    def _wake(self, partition: TopicPartition, fetches: LeaderFetches) -> None:
+        fetches.awake.add(partition)
+        self._awake[partition] = self._tracked[partition]
+
+    def _end_sessions(self) -> None:
+        """Wake all partitions. Whatever concerns a partition that may rest must call this."""
+        self._awake = self._tracked
+        for each in self._fetches.values():
+            each.end_session()
+
+    def _let_rest(self, partitions: Iterable[TopicPartition]) -> None:
+        if self._awake is self._tracked:
+            self._awake = self._tracked.copy()
+        for partition in partitions:
+            del self._awake[partition]
 
     def _leave_former_cluster(self, tracked: PartitionBuffer) -> None:
         """Drop a position that follows its topic's name, so that `reset` applies.
@@ -322,12 +381,13 @@ class Fetcher:
                 raise error
             while tracked.chunks and (left is None or left > 0):
                 records, high_watermark = tracked.take(left)
+                self.moved[partition] = None
                 if records:
                     taken = records if self._options.lazy else tuple(records)
                     fetched.append(Fetched(partition, taken, high_watermark))
                     left = None if left is None else left - len(records)
                     # For fairness, a served partition moves to the end.
-                    self._tracked[partition] = self._tracked.pop(partition)
+                    self._awake[partition] = self._awake.pop(partition)
                     self._takable[partition] = self._takable.pop(partition)
         return fetched
 
@@ -344,14 +404,20 @@ class Fetcher:
                 self._opening.add(node_id)
                 self._spawn(self._open(node_id, led))
             return
-        asked = {partition: tracked.ahead.offset for partition, (tracked, _) in led.items()}
-        future = send_fetch(connection, led, self._options, max_wait)
+        fetches, cluster = self._fetches[node_id], self._cluster
+        future = fetches.send(connection, led, self._options, max_wait)
+        if fetches.has_session:
+            self._let_rest(each for each in led if each not in fetches.awake)
+        elif fetches.is_opening and len({each.has_topic_id for each in self._tracked.values()}) > 1:
+            fetches.end_session()  # a session has either ids or names
+        elif fetches.is_opening:
+            self._basis = cluster.replacements, cluster.brokers.copy(), cluster.topics.copy()
         self._in_flight.add(node_id)
         # A stalled response blocks all later responses, so its connection is closed.
         if node_id not in self._patience:
             self._patience[node_id] = Patience(self._options.stall, self._cluster.options.request_timeout)
         timer = StallTimer(connection, self._options.max_wait + self._patience[node_id].seconds)
-        future.add_done_callback(partial(self._handle_response, node_id, led, asked, timer))
+        future.add_done_callback(partial(self._handle_response, node_id, timer))
 
     async def _open(self, node_id: int, led: LedPartitions) -> None:
         """Connect to a leader, and wait out the connection's throttle time (KIP-219)."""
@@ -365,17 +431,15 @@ class Fetcher:
             self._opening.discard(node_id)
 
     def _handle_response(
-        self,
-        node_id: int,
-        led: LedPartitions,
-        asked: Mapping[TopicPartition, int],
-        timer: StallTimer,
-        future: asyncio.Future[FetchResponse],
+        self, node_id: int, timer: StallTimer, future: asyncio.Future[FetchResponse]
     ) -> None:
         timer.cancel()
         self._in_flight.discard(node_id)
         self._bell.ring()
-        failure = future.exception()
+        failure, fetches = future.exception(), self._fetches[node_id]
+        led, had_session = fetches.led, fetches.has_session
+        if failure or future.result().error_code or not fetches.answered(future.result().session_id):
+            self._end_sessions()
         if timer.has_expired:
             self._patience[node_id].timed_out()
         if isinstance(failure, CONNECTION_FAILURES):
@@ -386,6 +450,8 @@ class Fetcher:
             return
         response, now = future.result(), future.get_loop().time()
         self._patience[node_id].answered(now - timer.began - self._options.max_wait, now)
+        if response.error_code in SESSION_ERRORS and had_session:
+            return
         if response.error_code:
             code = ErrorCode.of(response.error_code)
             if may_read_again(code):
@@ -393,15 +459,19 @@ class Fetcher:
             else:
                 self._failure = KafkaError(code, "Fetch")
             return
-        names: dict[object, str] = {tracked.topic_id: key.topic for key, (tracked, _) in led.items()}
         for result in response.results:
-            partition = TopicPartition(names.get(result.topic) or str(result.topic), result.partition)
+            partition = TopicPartition(fetches.names.get(result.topic) or str(result.topic), result.partition)
             if partition not in led:
                 continue
             tracked, leader = led[partition]
-            is_wanted = not (tracked.asking or tracked.packed) and tracked.ahead.offset == asked[partition]
-            if is_wanted and self._tracked.get(partition) is tracked:
+            is_unmoved = tracked.ahead.offset == fetches.asked[partition].fetch_offset
+            is_current = is_unmoved and self._tracked.get(partition) is tracked
+            is_wanted = is_current and not (tracked.asking or tracked.packed)
+            if is_wanted:
+                self._wake(partition, fetches)
                 self._take_over(partition, tracked, leader, result)
+            if result.error_code or not is_wanted:
+                self._end_sessions()  # a session would not repeat a discarded high watermark
         self._unpack()
 
     def _take_over(
@@ -442,11 +512,11 @@ class Fetcher:
         self._has_packed, options = False, self._options
         share = options.buffer_bytes // 4 // max(1, len(self._tracked))
         idle = self.paused | self._held
-        packed = {key: each for key, each in self._tracked.items() if each.packed is not None}
+        packed = {key: each for key, each in self._awake.items() if each.packed is not None}
         due = {key for key, each in packed.items() if not (each.inflated or each.asking or key in idle)}
-        room = options.buffer_bytes // 3 - sum(each.inflated for each in self._tracked.values()) if due else 0
+        room = options.buffer_bytes // 3 - sum(each.inflated for each in self._awake.values()) if due else 0
         if room < 0:
-            for partition, tracked in self._tracked.items():
+            for partition, tracked in self._awake.items():
                 # A running lookup may return the old `ahead`, which would skip the discarded records.
                 if room < 0 and tracked.inflated and partition in idle and not tracked.asking:
                     room += tracked.inflated
@@ -520,6 +590,8 @@ class Fetcher:
             if position != tracked.ahead:
                 self._log_jump(partition, tracked.position, position)
                 tracked.go_to(position)
+                if partition in self._tracked:
+                    self.moved[partition] = None
         tracked.asking = None
 
     def _log_jump(self, partition: TopicPartition, old: Found, new: Found) -> None:

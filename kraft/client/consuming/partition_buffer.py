@@ -50,6 +50,11 @@ class PartitionBuffer(msgspec.Struct):
     replacements: int = 0
     """The cluster's `replacements` when the position was set."""
 
+    @property
+    def has_topic_id(self) -> bool:
+        """Whether a fetch can name the topic by its id. Old brokers give an id of zeros."""
+        return any(self.topic_id or b"")
+
     def go_to(self, position: Found) -> None:
         """Discard buffered records and continue at `position`."""
         if position.offset != self.position.offset:

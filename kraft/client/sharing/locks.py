@@ -55,6 +55,8 @@ class Locks:
         """The time for claims. 0 if the broker takes no claims; None until the broker has told."""
         self._clock = clock
         self._open: dict[PartitionId, dict[int, Delivery]] = {}
+        self._used: dict[PartitionId, None] = {}
+        """The partitions that may have open deliveries. `_open` also keeps each idle partition."""
         self._renewed_at: dict[Delivery, float] = {}
         """The unsettled deliveries, oldest lock first."""
         self._fresh: dict[PartitionId, dict[int, Acknowledgement]] = {}
@@ -69,7 +71,8 @@ class Locks:
     @property
     def partitions(self) -> list[PartitionId]:
         """The partitions with open deliveries."""
-        return [place for place, deliveries in self._open.items() if deliveries]
+        self._used = {place: None for place in self._used if self._open.get(place)}
+        return list(self._used)
 
     @property
     def topics(self) -> set[str]:
@@ -146,7 +149,7 @@ class Locks:
         self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0, epoch: int = -1
     ) -> list[Delivery]:
         """Take the records of a fetch that has `waited` in a leader epoch. Returns their lost deliveries."""
-        known = self._open.setdefault(place, {})
+        known, self._used[place] = self._open.setdefault(place, {}), None
         lost = self._lose([known[each.offset] for each in acquired.deliveries if each.offset in known])
         held_until, can_claim = self._held_until(now - waited, now), bool(self.grace)
         for each in acquired.deliveries:
@@ -291,7 +294,7 @@ class Locks:
             if each.outcome is None:
                 self._renewed_at[each] = now
             self._queue_for(each)
-        self._doubts[place] = end
+        self._doubts[place], self._used[place] = end, None
 
     def give_up(self, now: float) -> list[Delivery]:
         """Lose the locks that have been in doubt for a lock time, and return their deliveries."""

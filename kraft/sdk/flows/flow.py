@@ -77,6 +77,13 @@ class RecordFlow(Generic[K, V]):
         """Leave the open feed to another flow. Call this only before the first record is taken."""
         self._is_open = False
         self._runtime.forget(self._close_with_client)
+        self._forget_finished()
+
+    def _forget_finished(self) -> None:
+        """Let the next idle `fill` look at all positions again."""
+        fetcher = self._feed.consumer.fetcher
+        self._finished.clear()
+        fetcher.moved = dict.fromkeys(fetcher.partitions)
 
     def check(self) -> None:
         """Raise the failure of the commits, or ClientClosedError."""
@@ -109,9 +116,8 @@ class RecordFlow(Generic[K, V]):
         if feed.handout.ready:
             return True
         # Positions also move without a record: past transaction markers, and by `auto_offset_reset`.
-        for partition, offset in feed.handout.positions().items():
-            if partition not in busy:
-                self.finish(partition, offset)
+        for partition, offset in feed.handout.moved_positions(busy).items():
+            self.finish(partition, offset)
         return not await self._is_at_end()
 
     def _poll_size(self) -> int:
@@ -189,7 +195,7 @@ class RecordFlow(Generic[K, V]):
 
     async def _lost(self, partitions: Partitions) -> None:
         await self._stop_work(partitions, orderly=False)
-        self._finished.clear()
+        self._forget_finished()
         assert self._committer is not None
         if self._committer.is_expelled:
             await self._committer.discard()

@@ -61,6 +61,8 @@ class KeyQueues(Generic[R, L]):
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
         self._windows: dict[TopicPartition, _Window[R, L]] = {}
+        self._occupied: dict[TopicPartition, _Window[R, L]] = {}
+        """The windows that may take memory. `full` looks only at these."""
         self._line: deque[_Window[R, L]] = deque()
         """The partitions that wait for a turn. A turn starts one record."""
         self._retry_numbers = itertools.count()
@@ -79,7 +81,8 @@ class KeyQueues(Generic[R, L]):
     @property
     def full(self) -> set[TopicPartition]:
         """The partitions that have used up their share of the capacity."""
-        return {each for each, window in self._windows.items() if self._fills_share(window.size)}
+        self._occupied = {each: window for each, window in self._occupied.items() if window.size}
+        return {each for each, window in self._occupied.items() if self._fills_share(window.size)}
 
     def _fills_share(self, size: int) -> bool:
         return size * len(self._windows) >= self._capacity
@@ -97,6 +100,7 @@ class KeyQueues(Generic[R, L]):
         window.unfinished[job.offset] = job
         window.end = job.offset + 1
         window.size += job.size
+        self._occupied[job.partition] = window
         if job.key is not None:
             queue = window.by_key.setdefault(job.key, deque())
             queue.append(job)
@@ -218,6 +222,7 @@ class KeyQueues(Generic[R, L]):
         """Forget the records and outputs of the partitions."""
         for partition in partitions:
             self._windows.pop(partition, None)
+            self._occupied.pop(partition, None)
         kept = set(self._windows.values())
         self._line = deque(each for each in self._line if each in kept)
         self._retries = sorted(each for each in self._retries if self.holds(each[-1]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from typing import Generic, cast
@@ -129,6 +129,15 @@ class Handout(Generic[K, V]):
     def positions(self) -> dict[TopicPartition, int]:
         """The offset of each partition's next record for the application."""
         return _lowered(self._fetcher.positions, self._not_handed_out())
+
+    def moved_positions(self, busy: Container[TopicPartition]) -> dict[TopicPartition, int]:
+        """The `positions` that may have changed since the last call. `busy` partitions are kept for later."""
+        moved, unread = self._fetcher.moved, list(self._not_handed_out())
+        free = [each for each in moved if each not in busy]
+        if not unread:
+            for each in free:
+                del moved[each]
+        return _lowered(self._fetcher.positions_of(free), unread)
 
     def handled(self) -> dict[TopicPartition, int]:
         """The offset of each partition's first record that is not handled."""

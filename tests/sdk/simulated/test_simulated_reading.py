@@ -10,6 +10,7 @@ import pytest
 
 import kraft
 from chaos.cluster.machines.loops import current_process
+from kraft.client.consuming.fetch_requests import FEW_PARTITIONS
 from kraft.testing import Simulation, simulated
 from tests.sdk.simulated.programs import HISTORIES, connect, create, grow, impatiently, send_slowly
 
@@ -49,6 +50,28 @@ async def test_a_topic_that_comes_late_and_grows_is_read_whole(sim: Simulation, 
         await grow(sim, numbers, 4)
         await send_slowly(sim, numbers, range(10, 30))
     await sim.until(lambda: set(seen) == set(range(30)))
+
+
+@pytest.mark.long
+@also_alone
+@simulated(histories=HISTORIES)
+async def test_fetch_sessions_skip_no_record(sim: Simulation, protocol: dict) -> None:
+    """Each leader has enough partitions for a session."""
+    seen = set()
+
+    async def note(record: kraft.ConsumerRecord) -> None:
+        seen.add(record.value)
+
+    async def member() -> None:
+        async with connect() as k, k.topic("numbers", value=int).read(**protocol) as records:
+            await records.handle(note)
+
+    async with connect() as k:
+        numbers = k.topic("numbers", value=int)
+        await create(sim, numbers, 3 * (FEW_PARTITIONS + 1))
+        sim.service(member)
+        await send_slowly(sim, numbers, range(80))
+    await sim.until(lambda: seen == set(range(80)))
 
 
 @pytest.mark.long

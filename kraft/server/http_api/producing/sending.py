@@ -47,12 +47,19 @@ def plain_bytes(kind: str, data: msgspec.Raw, *, is_key: bool) -> bytes | None:
     return text
 
 
+async def fixed_partition(topic: CachedTopic, partition: int | None, key: bytes | None) -> int | None:
+    """The given partition, or else the key's. None leaves the choice to the producer."""
+    if partition is not None or key is None:
+        return partition
+    choose = partial(partition_for_key, key, len(topic.partitions))
+    return await aside(choose, is_small=len(key) <= SMALL_BYTES)
+
+
 async def send(call: RestCall, topic: CachedTopic, record: OutgoingRecord) -> tuple[int, Delivery]:
     """Queue a record behind the caller's earlier records. Returns its partition, and its pending offset."""
     outbox, partition, key = call.client.producer.outbox, record.partition, record.key
-    if partition is None and key is not None:
-        choose = partial(partition_for_key, key, len(topic.partitions))
-        partition = await aside(choose, is_small=len(key) <= SMALL_BYTES)
+    if partition is None:
+        partition = await fixed_partition(topic, None, key)
     if partition is None:
         partition = await outbox.partition_for(topic.name, None)
     return partition, await outbox.add(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import msgspec
@@ -15,7 +16,7 @@ from kraft.server.http_api.call import RestCall
 from kraft.server.http_api.clients import check_partition
 from kraft.server.http_api.errors import RestCode, RestError, failure_of
 from kraft.server.http_api.producing.schemas import SCHEMA_TYPES, SchemaChoice, SchemaNumber, SchemaWriters
-from kraft.server.http_api.producing.sending import NULL, OutgoingRecord, plain_bytes, send
+from kraft.server.http_api.producing.sending import NULL, OutgoingRecord, fixed_partition, plain_bytes, send
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import in_turns
 
@@ -81,13 +82,27 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
         writers, call, "value", value_schema, [each.value for each in body.records]
     )
     now_ms = clock.wall_ms()
-    sent = [
-        await send(call, topic, OutgoingRecord(*each, now_ms))
-        async for each in in_turns(zip(partitions, keys, values, strict=True), clock, WorkClass.RESPONSES)
+    partitions = [
+        await fixed_partition(topic, *each)
+        async for each in in_turns(zip(partitions, keys, strict=True), clock, WorkClass.RESPONSES)
     ]
-    offsets = [await _result(*each) async for each in in_turns(sent, clock, WorkClass.RESPONSES)]
+    sent = {
+        n: await send(call, topic, OutgoingRecord(partitions[n], keys[n], values[n], now_ms))
+        async for n in in_turns(_sending_order(partitions), clock, WorkClass.RESPONSES)
+    }
+    offsets = [await _result(*sent[n]) async for n in in_turns(range(len(sent)), clock, WorkClass.RESPONSES)]
     status = 403 if any(each.error_code == RestCode.DENIED for each in offsets) else 200
     return await call.reply(ProducedV2(offsets, key_id, value_id), status, RESPONSE_TYPE)
+
+
+def _sending_order(partitions: list[int | None]) -> Sequence[int]:
+    """The records' indexes by partition. Each turn's records leave at once, and should share few batches.
+
+    A record without a partition may go to any partition, so no other record may overtake it.
+    """
+    fixed = [each for each in partitions if each is not None]
+    indexes = range(len(partitions))
+    return sorted(indexes, key=fixed.__getitem__) if len(fixed) == len(partitions) else indexes
 
 
 async def _body(call: RestCall) -> ProduceV2:
