@@ -120,7 +120,9 @@ def test_text_is_understood_or_refused(owner, name, texts) -> None:
 
 
 @pytest.mark.parametrize(
-    ("page", "owner"), [("celery-settings.md", of_celery), ("django.md", of_django)], ids=["celery", "django"]
+    ("page", "owner"),
+    [("celery-settings.md", of_celery), ("django-settings.md", of_django)],
+    ids=["celery", "django"],
 )
 def test_each_documented_option_has_a_declared_type(page, owner) -> None:
     text = (ROOT / "docs/sdk" / page).read_text(encoding="utf-8")
