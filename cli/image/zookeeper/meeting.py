@@ -34,6 +34,9 @@ from kraft.system import IS_LINUX, posix
 _START_SECONDS: Final = 18.0
 """The wait for a ZooKeeper that is still starting; Kafka's `zookeeper.connection.timeout.ms`."""
 _SESSION_MS: Final = 4000
+_CONFLICT_SECONDS: Final = 12.0
+"""A dead broker's session outlives its connection by up to three ticks of ZooKeeper, of 2 or 3 s each."""
+_FOLLOW_SECONDS: Final = 1.0
 _PAUSE: Final = 0.25
 _RETRY_SECONDS: Final = 0.5
 _FOUNDING_SECONDS: Final = 2.0
@@ -160,7 +163,7 @@ class Meeting:
             }
             if has_rival(own, registered.values()):
                 self._wait_for_seat(session, own, None)
-            if self._has_left.wait(max(_PAUSE, session.timeout / 4)):
+            if self._has_left.wait(_FOLLOW_SECONDS):
                 return
 
     def _wait_for_seat(self, session: Session, own: Broker, draft: Seat | None) -> Seat:
@@ -169,9 +172,7 @@ class Meeting:
         founds_at = time.monotonic() + _FOUNDING_SECONDS
         while isinstance(outcome := self._decide(session, own, draft, founds_at), Wait):
             now = time.monotonic()
-            # A dead broker's session outlives its connection by up to a timeout and a tick.
-            patience = 2 * min(session.timeout, _START_SECONDS)
-            fail_at = min(fail_at, now + patience) if outcome.is_conflict else inf
+            fail_at = min(fail_at, now + _CONFLICT_SECONDS) if outcome.is_conflict else inf
             line = f"zookeeper.connect={self._connect}: {outcome.reason}."
             if now > fail_at:
                 raise ConfigError(line)

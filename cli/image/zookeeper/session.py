@@ -1,24 +1,29 @@
-"""The few requests of ZooKeeper's protocol that a meeting needs."""
+"""A session of kazoo that ends with its connection, and the reason why none can be had.
+
+kazoo on its own would connect again, perhaps with a new session. A broker could then write without the lock
+that it believes to hold. kazoo also keeps to itself why a connection fails. So this module connects.
+"""
 
 from __future__ import annotations
 
 import errno
+import logging
 import socket
 import struct
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
-from typing import Final
+from typing import Any, Final
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError
+from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
 
 from kraft.server.config import Address
 
 _DEFAULT_PORT: Final = 2181
-_CREATE, _DELETE, _GET_DATA, _SET_DATA, _GET_CHILDREN, _CLOSE = 1, 2, 4, 5, 8, -11
-_NO_NODE, _NODE_EXISTS = -101, -110
 _CLOSE_SECONDS: Final = 0.5
-_ALL_PERMISSIONS: Final = 31
-_ANY_VERSION: Final = struct.pack(">i", -1)
-_NO_WATCH: Final = b"\0"
 
 
 class Silence(Enum):
@@ -45,60 +50,84 @@ def parse_connect(connect: str) -> tuple[list[Address], str]:
     return servers, (slash + chroot).rstrip("/")
 
 
+class _OneConnection(SequentialThreadingHandler):  # type: ignore[misc]
+    """Runs kazoo's threads on a connection that is open already."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__()
+        self._connection = connection
+        self.is_settled = threading.Event()
+        """Set once the session has begun, or kazoo has given up."""
+
+    def create_connection(self, **_: object) -> socket.socket:
+        return self._connection
+
+    def spawn(self, work: Callable[[], None]) -> threading.Thread:
+        def run() -> None:
+            with suppress(Exception):  # a thread's root: a malformed response only ends the session
+                work()
+            self.is_settled.set()
+
+        thread = threading.Thread(target=run, name="kazoo", daemon=True)
+        thread.start()
+        return thread
+
+
 class Session:
-    """One session. `timeout` is in seconds. The constructor and the requests may raise OSError."""
+    """One session. The constructor and the requests may raise OSError."""
 
     def __init__(self, server: Address, timeout_ms: int) -> None:
-        self._socket = socket.create_connection(server, timeout_ms / 1000)
-        self._exchanging = threading.Lock()
-        try:
-            response = self._exchange(struct.pack(">iqiq", 0, 0, timeout_ms, 0) + _sized(bytes(16)))
-        except OSError:
-            self._socket.close()
-            raise
-        self.timeout: float = struct.unpack_from(">i", response, 4)[0] / 1000
+        self._timeout = timeout_ms / 1000
+        self._socket = socket.create_connection(server, self._timeout)
+        self._closing = threading.Lock()
         self.own_host: str = self._socket.getsockname()[0]
         """This machine's address in the network that it shares with ZooKeeper."""
-        self.is_local: bool = self._socket.getpeername()[0] == self.own_host
+        peer = Address(*self._socket.getpeername()[:2])
+        self.is_local: bool = peer.host == self.own_host
         """Whether ZooKeeper has this machine's address, as on the host's network."""
+        threads, silent = _OneConnection(self._socket), logging.Logger(__name__, logging.CRITICAL)
+        self._client = KazooClient(
+            str(peer), self._timeout, handler=threads, connection_retry={"max_tries": 1}, logger=silent
+        )
+        self._client.add_listener(lambda _: threads.is_settled.set())
+        self._client.start_async()
+        threads.is_settled.wait(self._timeout)
+        if not self._client.connected:
+            self.close()
+            raise ConnectionError("not a response of ZooKeeper")
 
     def create(self, path: str, data: bytes = b"", *, is_ephemeral: bool) -> bool:
         """False if the znode exists."""
-        anyone = struct.pack(">ii", 1, _ALL_PERMISSIONS) + _sized(b"world") + _sized(b"anyone")
-        return (
-            self._call(_CREATE, path, _sized(data) + anyone + struct.pack(">i", is_ephemeral), _NODE_EXISTS)
-            is not None
+        created = self._call(
+            lambda: self._client.create_async(path, data, ephemeral=is_ephemeral), NodeExistsError
         )
+        return created is not None
 
     def delete(self, path: str) -> None:
         """Remove the znode, if it exists."""
-        self._call(_DELETE, path, _ANY_VERSION, _NO_NODE)
+        self._call(lambda: self._client.delete_async(path), NoNodeError)
 
     def write(self, path: str, data: bytes) -> None:
         """Replace the data of a znode."""
-        self._call(_SET_DATA, path, _sized(data) + _ANY_VERSION)
+        self._call(lambda: self._client.set_async(path, data))
 
     def read(self, path: str) -> bytes | None:
         """The data, or None if the znode does not exist."""
-        response = self._call(_GET_DATA, path, _NO_WATCH, _NO_NODE)
-        return None if response is None else _split(response)[0]
+        found = self._call(lambda: self._client.get_async(path), NoNodeError)
+        return None if found is None else found[0] or b""
 
     def children(self, path: str) -> list[str]:
         """The names below a znode, which need not exist."""
-        response = self._call(_GET_CHILDREN, path, _NO_WATCH, _NO_NODE) or b""
-        count, rest, names = int.from_bytes(response[:4]), response[4:], list[str]()
-        while rest and len(names) < count:
-            name, rest = _split(rest)
-            names.append(name.decode(errors="replace"))
-        return names
+        return self._call(lambda: self._client.get_children_async(path), NoNodeError) or []
 
     def close(self) -> None:
         """End the session, which removes its ephemeral znodes at once. Any thread may call this."""
         # A ZooKeeper that hangs must not delay a stop. The shutdown ends the wait of every thread.
         deadline = threading.Timer(_CLOSE_SECONDS, self._shut_down)
         deadline.start()
-        with suppress(OSError):
-            self._exchange(struct.pack(">ii", 1, _CLOSE))
+        with self._closing:
+            self._client.stop()
+            self._client.close()
         deadline.cancel()
         self._socket.close()
 
@@ -106,24 +135,14 @@ class Session:
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
-    def _call(self, operation: int, path: str, body: bytes, expected_error: int = 0) -> bytes | None:
-        response = self._exchange(
-            struct.pack(">ii", 1, operation) + _sized(path.encode(errors="replace")) + body
-        )
-        (error,) = struct.unpack_from(">i", response, 12)
-        if error not in {0, expected_error}:
-            raise OSError(f"ZooKeeper's error {error}")
-        return None if error else response[16:]
-
-    def _exchange(self, request: bytes) -> bytes:
-        with self._exchanging:
-            self._socket.sendall(_sized(request))
-            with self._socket.makefile("rb") as stream:
-                size = int.from_bytes(stream.read(4))
-                response = stream.read(size) if 16 <= size <= 1 << 20 else b""
-        if not response or len(response) < size:
-            raise ConnectionError("not a response of ZooKeeper")
-        return response
+    def _call(self, request: Callable[[], Any], *expected: type[Exception]) -> Any:
+        """The response, or None after an `expected` error."""
+        try:
+            return request().get(timeout=self._timeout)
+        except expected:
+            return None
+        except (KazooException, KazooTimeoutError, ValueError, struct.error) as error:
+            raise OSError(type(error).__name__) from error
 
 
 def first_session(servers: list[Address], timeout_ms: int) -> Session | Silence:
@@ -140,13 +159,3 @@ def first_session(servers: list[Address], timeout_ms: int) -> Session | Silence:
             is_absent = server.is_loopback and not is_open
             silences.add(Silence.NOT_IN_CONTAINER if is_absent else Silence.NO_RESPONSE)
     return max(silences, key=lambda each: each.value)
-
-
-def _sized(data: bytes) -> bytes:
-    return struct.pack(">i", len(data)) + data
-
-
-def _split(data: bytes) -> tuple[bytes, bytes]:
-    """The first field with a size, and the rest."""
-    end = 4 + max(0, int.from_bytes(data[:4], signed=True))
-    return data[4:end], data[end:]

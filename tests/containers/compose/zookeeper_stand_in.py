@@ -5,7 +5,8 @@ import socketserver
 import struct
 import threading
 
-CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, CLOSE = 1, 2, 4, 5, 8, -11
+CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, PING, CLOSE = 1, 2, 4, 5, 8, 11, -11
+STATUS = bytes(68)
 NO_NODE, NODE_EXISTS = -101, -110
 
 
@@ -21,9 +22,8 @@ def split(data: bytes) -> tuple[bytes, bytes]:
 class StandIn(socketserver.ThreadingTCPServer):
     daemon_threads = allow_reuse_address = True
 
-    def __init__(self, address: tuple[str, int], session_ms: int = 4000) -> None:
+    def __init__(self, address: tuple[str, int]) -> None:
         super().__init__(address, Session)
-        self.session_ms = session_ms
         self.znodes: dict[bytes, bytes] = {}
         self.owners: dict[bytes, Session] = {}
         self.lock = threading.Lock()
@@ -35,7 +35,7 @@ class Session(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         with contextlib.suppress(OSError):
             self.read()
-            self.wfile.write(sized(struct.pack(">iiq", 0, self.server.session_ms, 1) + sized(bytes(16))))
+            self.wfile.write(sized(struct.pack(">iiq", 0, 4000, 1) + sized(bytes(16))))
             while request := self.read():
                 number, operation = struct.unpack_from(">ii", request)
                 with self.server.lock:
@@ -52,17 +52,20 @@ class Session(socketserver.StreamRequestHandler):
         if operation == CLOSE:
             for each in [each for each, owner in owners.items() if owner is self]:
                 del znodes[each], owners[each]
+        elif operation == PING:
+            pass
         elif (path in znodes) == (operation == CREATE):
             return NODE_EXISTS if operation == CREATE else NO_NODE, b""
         elif operation in {CREATE, SET_DATA}:
             znodes[path] = split(rest)[0]
             if operation == CREATE and rest[-1]:
                 owners[path] = self
+            return 0, sized(path) if operation == CREATE else STATUS
         elif operation == DELETE:
             del znodes[path]
             owners.pop(path, None)
         elif operation == GET_DATA:
-            return 0, sized(znodes[path])
+            return 0, sized(znodes[path]) + STATUS
         elif operation == GET_CHILDREN:
             names = [name for parent, _, name in (each.rpartition(b"/") for each in znodes) if parent == path]
             return 0, len(names).to_bytes(4, "big") + b"".join(map(sized, names))

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from cli.image.zookeeper.forming import SEAT_FILE
-from cli.image.zookeeper.session import Session
+from cli.image.zookeeper.session import Session, Silence, first_session
 from kraft.launch.children import reserve_port
 from kraft.server.config import Address
 from kraft.server.config.values import PUBLIC_SECRET
@@ -34,6 +34,7 @@ IMPATIENT_NODE = (
     "-c",
     "import sys; from cli.image import programs; from cli.image.zookeeper import meeting\n"
     "meeting._START_SECONDS, meeting._SESSION_MS, meeting._FOUNDING_SECONDS = 0.1, 100, 0\n"
+    "meeting._CONFLICT_SECONDS = meeting._FOLLOW_SECONDS = 0.2\n"
     "sys.exit(programs.main([programs.ENTRY_POINT]))",
 )
 
@@ -108,8 +109,7 @@ def test_only_one_broker_does_without_a_zookeeper_on_loopback(tmp_path: Path) ->
 
 @contextlib.contextmanager
 def zookeeper(port: int, znodes: Mapping[bytes, bytes] = {}) -> Iterator[None]:
-    """A ZooKeeper that tells its clients of short sessions."""
-    with StandIn(("127.0.0.1", port), session_ms=100) as server:
+    with StandIn(("127.0.0.1", port)) as server:
         server.znodes |= znodes
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
@@ -229,9 +229,33 @@ def test_a_session_closes_beside_a_zookeeper_that_hangs() -> None:
             eventually(closing.is_alive, lambda is_alive: not is_alive)
 
 
+def test_a_session_ends_with_its_connection() -> None:
+    """A new session would write without the lock of the old one."""
+    with StandIn(("127.0.0.1", 0)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        with contextlib.closing(Session(Address(*server.server_address), timeout_ms=86_400_000)) as session:
+            assert session.create("/lock", is_ephemeral=True)
+            assert not session.create("/lock", is_ephemeral=True)
+            server.owners[b"/lock"].connection.shutdown(socket.SHUT_RDWR)
+            for _ in range(2):
+                with pytest.raises(OSError, match="Connection"):
+                    session.read("/lock")
+        server.shutdown()
+
+
+@pytest.mark.parametrize("response", [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0\0\0\2ok"])
+def test_another_kind_of_server_is_a_zookeeper_without_a_response(response: bytes) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
+        outcome = threads.submit(first_session, [Address(*server.getsockname())], 86_400_000)
+        with server.accept()[0] as connection:
+            connection.recv(1024)
+            connection.sendall(response)
+        assert outcome.result() is Silence.NO_RESPONSE
+
+
 def test_a_node_stops_when_a_late_zookeeper_has_brokers_of_kafka(image: Image) -> None:
     port = reserve_port()
-    with image.serving(ENTRY_POINT, variables=broker(f"127.0.0.1:{port}", 1), status=1) as log:
+    with image.serving(*IMPATIENT_NODE, variables=broker(f"127.0.0.1:{port}", 1), status=1) as log:
         assert "does not respond" in log
         with zookeeper(port, {b"/brokers/ids": b"", b"/brokers/ids/2": b"{}"}):
             eventually((image.root / "node.log").read_text, lambda seen: "a broker of Apache Kafka" in seen)
