@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -190,10 +191,10 @@ def _apply_anywhere(
     entries = [replace(each, offset=-1, next_offset=-1) for each in reply.partitions]
     for each in entries:
         if each.key in self.partitions and each.key not in self._asked and not each.error:
-            self._ask(self.partitions[each.key], [], now, True)
+            self._ask(self.partitions[each.key], [], now)
         if each.key in self._asked:
             self._asked[each.key].offset = self.partitions[each.key].log.end_offset
-    return _apply_steps(self, replace(reply, partitions=entries, session_epoch=0), payload, now)
+    return _apply_steps(self, replace(reply, partitions=entries, session_epoch=sys.maxsize), payload, now)
 
 
 def _steady(faults: Mapping[str, float], **shape: object) -> Scenario:

@@ -30,7 +30,6 @@ from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
 from kraft.server.config import Address, NodeConfig
 from kraft.server.config.setting import ConfigError
 from kraft.server.config.taken_over import PLAN_FILE
-from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.join_tokens import serve_rotation
 from kraft.server.controller.quorum_entry import EntrySettings
 from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
@@ -75,6 +74,7 @@ from kraft.server.transport.client.refusal import lasting_refusal
 from kraft.server.transport.clock_check import ClockCheck, last_write_ms
 from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
+from kraft.server.transport.releases import with_level
 from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer

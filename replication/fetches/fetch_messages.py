@@ -1,6 +1,6 @@
 """Replica fetch requests and replies. One exchange covers all partitions of a follower and a leader.
 
-On a stream (see `streams`) the messages are MessagePack, which msgspec decodes and validates in one call.
+The messages travel on a stream (see `streams`) as MessagePack, which msgspec decodes and validates at once.
 Records follow the reply as raw bytes, partition by partition, so they are copied between segment files
 without decoding.
 """
@@ -73,7 +73,7 @@ class FetchFrom(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
     `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
     log start offset, -1 if not reported. `mode` is a `FetchMode` plus a `ReplicaHealth`: a field of its own
-    would be in every fetch, and releases before 0.6.0 would refuse them all.
+    would be in every fetch, and 0.20.0 would refuse it.
     """
 
     topic_id: bytes
@@ -103,7 +103,7 @@ class FetchedPartition(msgspec.Struct, frozen=True, array_like=True, forbid_unkn
         with `diverging_epoch` >= 0   that epoch's end, to truncate to
         else                          the end of the leader's purges, to adopt (see `missed_purges`)
 
-    The records were read from `offset` to before `next_offset`. Both are -1 in a refusal and in a call.
+    The records were read from `offset` to before `next_offset`. Both are -1 in a refusal.
     """
 
     topic_id: bytes
@@ -123,22 +123,22 @@ class FetchedPartition(msgspec.Struct, frozen=True, array_like=True, forbid_unkn
 
 
 class FetchedWithEpochs(FetchedPartition, frozen=True, gc=False):
-    """A stream's entry with the epochs that begin among its offsets. Releases before 0.6.0 refuse it."""
+    """A stream's entry with the epochs that begin among its offsets."""
 
     epoch_starts: Sequence[EpochStart] = ()
 
 
 class FetchedCompacted(FetchedWithEpochs, frozen=True, gc=False):
-    """An entry with records of a log whose compaction is off. Releases before 0.20.0 refuse it."""
+    """An entry with records of a log whose compaction is off."""
 
     cleaned_to: int = 0
 
 
-class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class StreamFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A follower's incremental fetch request (KIP-227): `changed` and `dropped` amend the session.
 
-    `full` has the partitions of `changed` whose disk is full. Releases before 0.4.0 refuse the field, so it
-    is sent only if it has a partition.
+    `full` has the partitions of `changed` whose disk is full. `max_bytes` bounds the records of all
+    replies in flight.
     """
 
     replica_id: int
@@ -150,11 +150,6 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     changed: Sequence[FetchFrom]
     dropped: Sequence[TopicIdPartition]
     full: Sequence[TopicIdPartition] = ()
-
-
-class StreamFetch(ReplicaFetch, frozen=True):
-    """A fetch on a stream. `max_bytes` bounds the records of all replies in flight."""
-
     partition_bytes: int = 0
     """The limit of one partition's records in a reply."""
     max_replies: int = 1
@@ -166,7 +161,7 @@ class StreamFetch(ReplicaFetch, frozen=True):
 class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The leader's reply; `error` concerns the whole session.
 
-    `session_epoch` names the last fetch that the leader had received. It is 0 in a call.
+    `session_epoch` names the last fetch that the leader had received.
     """
 
     error: int
@@ -175,15 +170,16 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
     session_epoch: int = 0
 
 
-class _ReplyWithEpochs(ReplicaFetchReply, frozen=True):
+class _DecodedReply(ReplicaFetchReply, frozen=True):
+    """A leader sends the shortest kind of entry. The fields that it leaves out get their defaults."""
+
     partitions: Sequence[FetchedCompacted]
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 encode_fetch: Final = _encode
 _decode_fetch: Final = msgspec.msgpack.Decoder(StreamFetch).decode
-_decode_reply: Final = msgspec.msgpack.Decoder(ReplicaFetchReply).decode
-_decode_with_epochs: Final = msgspec.msgpack.Decoder(_ReplyWithEpochs).decode
+_decode_reply: Final = msgspec.msgpack.Decoder(_DecodedReply).decode
 
 
 def decode_fetch(data: memoryview) -> StreamFetch:
@@ -198,7 +194,7 @@ def decode_fetch(data: memoryview) -> StreamFetch:
 
 
 def with_epoch_starts(entry: FetchedPartition, log: Log) -> FetchedPartition:
-    """Add the epochs that begin among an entry's offsets, unless an old follower might refuse them.
+    """Add the epochs that begin among an entry's offsets, if the cluster's level allows that.
 
     The epochs came with the same feature level as the manifest, so `keeps_manifest` tells that.
     """
@@ -225,9 +221,6 @@ def decode_reply(data: memoryview) -> tuple[ReplicaFetchReply, memoryview]:
     """A stream's reply and its records; raises KafkaError INVALID_REQUEST if `data` is malformed."""
     try:
         end = _HEAD_SIZE.size + _HEAD_SIZE.unpack_from(data)[0]
-        try:
-            return _decode_reply(data[_HEAD_SIZE.size : end]), data[end:]
-        except msgspec.ValidationError:
-            return _decode_with_epochs(data[_HEAD_SIZE.size : end]), data[end:]
+        return _decode_reply(data[_HEAD_SIZE.size : end]), data[end:]
     except (msgspec.DecodeError, StructError) as error:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed reply: {error}") from error

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import islice
 from math import inf
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -24,7 +24,6 @@ from replication.fetches.fetch_messages import (
     FetchedWithEpochs,
     FetchFrom,
     FetchMode,
-    ReplicaFetch,
     ReplicaFetchReply,
     StreamFetch,
 )
@@ -60,8 +59,6 @@ the same, and no budget was charged for them. With many replies in flight, the r
 throttle.
 """
 
-_Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
-
 
 class _Asked(msgspec.Struct):
     """A partition that the leader's session has."""
@@ -91,8 +88,7 @@ class _InWriting(NamedTuple):
 class ReplicaFetcher:
     """Builds fetch requests for `leader_id` and applies the replies.
 
-    A session consists either of calls (`next_request`), with one call in flight, or of the fetches of one
-    stream (`next_on_stream`). No request may be built while a reply is half applied.
+    A session consists of the fetches of one stream. No request may be built while a reply is half applied.
 
     A replica does not fetch while its log is busy for appends, or while a `CommitHold` is placed on it, since
     each fetch is an acknowledgement. The shell calls `follow` when the reason is gone.
@@ -188,29 +184,15 @@ class ReplicaFetcher:
         self._changed = {partition.key: None for partition in wanted}
         self._retry_at.clear()
 
-    def next_request(self, broker_epoch: int, now: float, wait_ms: int, max_bytes: int) -> ReplicaFetch:
-        """Build the next call's request. Each fetch offset acknowledges all records below it.
-
-        The request names only the partitions in `_changed`: the leader's session remembers the others.
-        """
-        changed, dropped, full = self._take_changes(now, on_stream=False)
-        return ReplicaFetch(
-            self.local_id,
-            broker_epoch,
-            self._session_id,
-            self._session_epoch,
-            self._wait_ms(wait_ms, now),
-            max_bytes,
-            changed,
-            dropped,
-            full,
-        )
-
     def next_on_stream(
         self, broker_epoch: int, now: float, wait_ms: int, max_bytes: int, partition_bytes: int
     ) -> StreamFetch:
-        """Build a stream's next fetch, like `next_request`. Replies may be in flight."""
-        changed, dropped, full = self._take_changes(now, on_stream=True)
+        """Build a stream's next fetch, while replies may be in flight.
+
+        Each fetch offset acknowledges all records below it. The fetch names only the changed partitions:
+        the leader's session remembers the others.
+        """
+        changed, dropped, full = self._take_changes(now)
         applied, self._applied = self._applied, 0
         return StreamFetch(
             self.local_id,
@@ -228,7 +210,7 @@ class ReplicaFetcher:
         )
 
     def _take_changes(
-        self, now: float, *, on_stream: bool
+        self, now: float
     ) -> tuple[list[FetchFrom], list[TopicIdPartition], Sequence[TopicIdPartition]]:
         """Begin the next session epoch. Returns its changed, dropped and full partitions."""
         self._session_epoch += 1
@@ -255,11 +237,11 @@ class ReplicaFetcher:
                 has_throttle = partition.settings.follower_throttle is not None
                 is_paused = has_throttle and self._pause_if_throttled(partition, now)
                 if not is_paused:
-                    self._ask(partition, changed, now, on_stream)
+                    self._ask(partition, changed, now)
         if self._to_compare:
             self.uncompared = self._take_uncompared()
             for partition in self.uncompared:
-                self._ask(partition, changed, now, on_stream)
+                self._ask(partition, changed, now)
         dropped = (
             [key for key in _pop_first(self._dropped) if key not in self._asked] if self._dropped else []
         )
@@ -288,7 +270,7 @@ class ReplicaFetcher:
         _pop_first(self._to_compare, len(taken))
         return taken
 
-    def without_uncompared(self, request: _Fetch, now: float) -> _Fetch:
+    def without_uncompared(self, request: StreamFetch, now: float) -> StreamFetch:
         """Remove the partitions that still need a comparison from the latest request, and back them off."""
         withheld = {replica.key: None for replica in self.uncompared if replica.needs_comparison}
         for key in withheld:
@@ -324,7 +306,7 @@ class ReplicaFetcher:
             self._budget.spend(size, rate, now)
             self._has_overdrawn = self._budget.is_overdrawn(rate, now)
 
-    def _ask(self, partition: LocalReplica, changed: list[FetchFrom], now: float, on_stream: bool) -> None:
+    def _ask(self, partition: LocalReplica, changed: list[FetchFrom], now: float) -> None:
         """Add a fetch from the partition's log end to `changed`.
 
         A replica takes one reply at a time if it syncs before it acknowledges, or its disk is full or slow.
@@ -338,7 +320,7 @@ class ReplicaFetcher:
         full_disk = find_full_disk_hold(partition) if partition.holds.on_appends else None
         is_full = full_disk is not None and full_disk.is_own_disk
         takes_one_reply = settings.sync_before_acknowledging or is_full or key in self._slow.debts
-        if not on_stream or takes_one_reply:
+        if takes_one_reply:
             mode = FetchMode.ONCE
         elif asked is not None and asked.streams_from(end, role.epoch):
             mode = FetchMode.GO_ON
@@ -389,7 +371,6 @@ class ReplicaFetcher:
         self._session_id = reply.session_id
         self._applied += 1
         self.received_bytes += declared
-        session_epoch = reply.session_epoch or self._session_epoch
         position = 0
         in_writing: list[_InWriting] = []
         for fetched in reply.partitions:
@@ -401,7 +382,7 @@ class ReplicaFetcher:
                 yield None
             key = (fetched.topic_id, fetched.partition)
             asked = self._asked.get(key)
-            if asked is None or asked.since > session_epoch:
+            if asked is None or asked.since > reply.session_epoch:
                 self._slow.note_discarded(key, fetched.size)
                 continue  # the entry answers an earlier fetch offset
             if fetched.offset >= 0:

@@ -33,7 +33,6 @@ from replication.fetches.fetch_messages import (
     FetchedPartition,
     FetchFrom,
     FetchMode,
-    ReplicaFetch,
     ReplicaFetchReply,
     StreamFetch,
     with_cleaning,
@@ -95,8 +94,7 @@ class ReplicaSession:
     The session is among the `watchers` of each partition that the follower fetches, and so gets `notify`.
     """
 
-    def __init__(self, replica_id: int, session_id: int, budget: ByteBudget, *, is_stream: bool) -> None:
-        self._is_stream = is_stream
+    def __init__(self, replica_id: int, session_id: int, budget: ByteBudget) -> None:
         self.replica_id = replica_id
         self.session_id = session_id
         self.epoch = 0
@@ -172,7 +170,7 @@ class ReplicaSession:
         self._quiet.clear()
         self.is_closed = True
 
-    def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> None:
+    def receive(self, request: StreamFetch, lookup: Lookup, now: float) -> None:
         """Amend the session and take every new fetch offset as the follower's acknowledgement."""
         self.epoch = request.session_epoch
         self._received_at = now
@@ -234,9 +232,7 @@ class ReplicaSession:
             repeats_last_reply = known.in_flight and asked.offset == known.offset
             if repeats_streamed or repeats_last_reply:
                 partition.log.integrity.end_freshness()
-            # A stream's follower ignores the replies in flight. Any other may have ignored the last reply.
-            if self._is_stream or asked.offset == known.offset:
-                known.sent_high_watermark = known.sent_log_start = -1
+            known.sent_high_watermark = known.sent_log_start = -1  # the follower ignores replies in flight
             known.offset = asked.offset
             known.in_flight = False
             progress.sent_offset = -1
@@ -484,7 +480,7 @@ class ReplicaSession:
         )
         if offset < leader.start_offset:  # the follower is in an earlier leader epoch
             entry = with_epoch_starts(entry, partition.log)
-        if offset < partition.log.compaction.cleaned_to and self._is_stream:
+        if offset < partition.log.compaction.cleaned_to:
             entry = with_cleaning(entry, partition.log)
         return entry, records
 
@@ -511,7 +507,7 @@ class ReplicaSessions:
         self._sessions: dict[int, ReplicaSession] = {}
         self._budget = ByteBudget()
 
-    def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> ReplicaSession:
+    def receive(self, request: StreamFetch, lookup: Lookup, now: float) -> ReplicaSession:
         """Find or create the follower's session, and apply the request.
 
         Raises KafkaError FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH; the follower then starts
@@ -521,8 +517,7 @@ class ReplicaSessions:
         if request.session_id == NEW_SESSION:
             if session is not None:
                 self._end(session)
-            is_stream = isinstance(request, StreamFetch)
-            session = ReplicaSession(request.replica_id, self._next_id, self._budget, is_stream=is_stream)
+            session = ReplicaSession(request.replica_id, self._next_id, self._budget)
             self._next_id += 1
             self._sessions[request.replica_id] = session
         elif session is None or session.session_id != request.session_id:

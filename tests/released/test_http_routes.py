@@ -28,7 +28,7 @@ PAGES = {
         "broker": {"serving": bool, "epoch": int, "metadata_offset": int, "partitions": [PARTITION]},
     },
 }
-PEER_ROUTES = {"/kraft/hello": "POST", "/kraft/proof": "POST", "/kraft/link": "GET", "/rpc/fetch": "POST"}
+PEER_ROUTES = {"/kraft/hello": "POST", "/kraft/proof": "POST", "/kraft/link": "GET"}
 
 
 def types_of(value, released):

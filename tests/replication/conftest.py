@@ -4,9 +4,6 @@ Brokers are numbers. `bench.produce(1)` appends a batch on broker 1. `bench.fetc
 follower 2 from leader 1, with its reply. A record commits with the second fetch, which acknowledges the
 first. `bench.alter(1)` sends the ISR changes of broker 1 to the controller. No broker learns of the
 controller's decisions before `bench.apply_metadata()`. `bench.log_of(2)` lists (offset, leader epoch) pairs.
-
-Fetches and replies are those of a stream, as current nodes send them. With `bench.before_0_5`, they are the
-calls that a node exchanges with a release before 0.5.0 during a rolling upgrade.
 """
 
 from __future__ import annotations
@@ -19,19 +16,12 @@ from types import MappingProxyType
 from typing import Any, Final
 from uuid import UUID
 
-import cbor2
 import pytest
 
 from kafkawire.batches.builder import build_batch
 from kafkawire.batches.header import headers
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.configuration import BrokerConfiguration
-from kraft.server.transport.before_0_5 import (
-    fetch_from_wire,
-    fetch_reply_from_wire,
-    fetch_reply_to_wire,
-    fetch_to_wire,
-)
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo
@@ -66,8 +56,8 @@ from metadata.image import MetadataImage, PartitionImage
 from metadata.levels import BROKER_FEATURES
 from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
 from replication.fetches.fetch_messages import (
-    ReplicaFetch,
     ReplicaFetchReply,
+    StreamFetch,
     decode_fetch,
     decode_reply,
     encode_fetch,
@@ -86,10 +76,6 @@ WALL_MS = 1_700_000_000_000
 LAG = 10.0
 
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
-
-
-def _through_cbor(value: Any) -> Any:
-    return cbor2.loads(cbor2.dumps(value))
 
 
 class Waiter:
@@ -211,7 +197,7 @@ class Broker:
 class Exchange:
     """One replica fetch: its request and result."""
 
-    request: ReplicaFetch
+    request: StreamFetch
     reply: ReplicaFetchReply | None
     content: bytes = b""
 
@@ -221,8 +207,6 @@ class Bench:
 
     Tests advance `now`. `controllers` and `brokers` hold the static configs.
     """
-
-    before_0_5 = False
 
     def __init__(
         self,
@@ -369,13 +353,10 @@ class Bench:
 
     # Replica fetches.
 
-    def next_fetch(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> ReplicaFetch:
+    def next_fetch(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> StreamFetch:
         """The follower's next request, as the leader decodes it."""
         broker = self.brokers[follower]
         fetcher = broker.replicas.fetchers[leader]
-        if self.before_0_5:
-            request = fetcher.next_request(broker.epoch, self.now, 500, max_bytes)
-            return fetch_from_wire(_through_cbor(fetch_to_wire(request)))
         request = fetcher.next_on_stream(broker.epoch, self.now, 500, max_bytes, max_bytes)
         return decode_fetch(memoryview(encode_fetch(request)))
 
@@ -383,7 +364,7 @@ class Bench:
         """Let the leader handle the follower's next request, without delivering the reply."""
         return self.serve(leader, self.next_fetch(follower, leader, max_bytes))
 
-    def serve(self, leader: int, request: ReplicaFetch, asked: Broker | None = None) -> Exchange:
+    def serve(self, leader: int, request: StreamFetch, asked: Broker | None = None) -> Exchange:
         asked = asked or self.brokers[leader]
         session = asked.sessions.receive(request, asked.replicas.up_to_date, self.now)
         collected = session.collect(request.max_bytes, may_wait=False)
@@ -394,10 +375,7 @@ class Bench:
 
     def deliver(self, follower: int, leader: int, exchange: Exchange) -> None:
         assert exchange.reply is not None
-        if self.before_0_5:
-            reply = fetch_reply_from_wire(_through_cbor(fetch_reply_to_wire(exchange.reply)))
-        else:
-            reply, _ = decode_reply(memoryview(encode_reply(exchange.reply)))
+        reply, _ = decode_reply(memoryview(encode_reply(exchange.reply)))
         self.brokers[follower].replicas.fetchers[leader].apply(reply, memoryview(exchange.content), self.now)
 
     def fetch(self, follower: int, leader: int, times: int = 1, max_bytes: int = 1 << 20) -> Exchange:
@@ -477,12 +455,6 @@ def bench() -> Bench:
     made = Bench()
     made.create((1, 2, 3))
     return made
-
-
-@pytest.fixture(params=["stream", "before-0.5"])
-def both_protocols(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Runs a test a second time, with the fetches of the releases before 0.5.0."""
-    monkeypatch.setattr(Bench, "before_0_5", request.param == "before-0.5")
 
 
 @pytest.fixture

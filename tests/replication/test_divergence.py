@@ -12,8 +12,6 @@ from kafkawire.errors import ErrorCode
 from logstore.log import EpochEnd
 from replication.fetches.fetcher import LAST_RETRY_AFTER
 
-pytestmark = pytest.mark.usefixtures("both_protocols")
-
 
 def fail_over(bench: Any, to: int) -> None:
     """Briefly fence all other brokers so that `to` leads, and notify every broker."""

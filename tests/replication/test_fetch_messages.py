@@ -4,24 +4,23 @@ from __future__ import annotations
 
 from typing import Any
 
-import cbor2
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import asdict
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.transport.before_0_5 import (
-    fetch_from_wire,
-    fetch_reply_from_wire,
-    fetch_reply_to_wire,
-    fetch_to_wire,
-)
 from replication.fetches.fetch_messages import (
     MAX_PARTITIONS_PER_FETCH,
+    FetchedCompacted,
     FetchedPartition,
     FetchFrom,
-    ReplicaFetch,
     ReplicaFetchReply,
+    StreamFetch,
+    decode_fetch,
+    decode_reply,
+    encode_fetch,
+    encode_reply,
 )
 from tests.example_counts import scaled
 
@@ -33,26 +32,31 @@ fetcheds = st.builds(
 )
 keys = st.tuples(topic_ids, number)
 anything: Any = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=3) | st.binary(max_size=17),
+    st.none() | st.booleans() | number | st.floats() | st.text(max_size=3) | st.binary(max_size=17),
     lambda inner: st.lists(inner, max_size=9) | st.dictionaries(st.text(max_size=2), inner, max_size=2),
     max_leaves=20,
 )
 
 
-def through_cbor(value: Any) -> Any:
-    return cbor2.loads(cbor2.dumps(value))
+def fetch_from_wire(value: Any) -> StreamFetch:
+    return decode_fetch(memoryview(encode_fetch(value)))
+
+
+def fetch_reply_from_wire(value: Any) -> ReplicaFetchReply:
+    return decode_reply(memoryview(encode_reply(value)))[0]
 
 
 @given(st.tuples(*[number] * 6), st.lists(fetch_froms), st.lists(keys))
 def test_requests_survive_the_wire(numbers: Any, changed: list[FetchFrom], dropped: list[Any]) -> None:
-    request = ReplicaFetch(*numbers, changed, dropped)
-    assert fetch_from_wire(through_cbor(fetch_to_wire(request))) == request
+    request = StreamFetch(*numbers, changed, dropped, [])
+    assert fetch_from_wire(request) == request
 
 
 @given(number, number, st.lists(fetcheds))
 def test_replies_survive_the_wire(error: int, session: int, partitions: list[FetchedPartition]) -> None:
-    reply = ReplicaFetchReply(error, session, partitions)
-    assert fetch_reply_from_wire(through_cbor(fetch_reply_to_wire(reply))) == reply
+    reply = fetch_reply_from_wire(ReplicaFetchReply(error, session, partitions))
+    assert (reply.error, reply.session_id) == (error, session)
+    assert reply.partitions == [FetchedCompacted(**asdict(each)) for each in partitions]
 
 
 @pytest.mark.parametrize("parse", [fetch_from_wire, fetch_reply_from_wire])
@@ -101,8 +105,8 @@ def test_records_of_negative_size_are_refused() -> None:
         fetch_reply_from_wire(spoilt(GOOD_REPLY, (2, 0, 5), -1))
 
 
-def test_too_many_partitions_are_refused_before_they_are_looked_at() -> None:
+def test_too_many_partitions_are_refused() -> None:
     for place in (6, 7):
         with pytest.raises(KafkaError) as caught:
-            fetch_from_wire(spoilt(GOOD_FETCH, (place,), [None] * (MAX_PARTITIONS_PER_FETCH + 1)))
+            fetch_from_wire(spoilt(GOOD_FETCH, (place,), GOOD_FETCH[place] * (MAX_PARTITIONS_PER_FETCH + 1)))
         assert "too many" in caught.value.message

@@ -9,9 +9,6 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
-from kraft.server.transport.before_0_5 import (
-    fetch_to_wire,
-)
 from logstore.log import Origin
 from metadata.levels import CLUSTER_VERSION
 from metadata.records import FeatureLevelRecord
@@ -160,6 +157,6 @@ def test_below_the_feature_level_no_broker_tells_of_its_disk(bench: Any, refused
     for number in (1, 2):
         bench.brokers[number].replicas.set_full(lambda _: True)
     bench.lose_connection(2, 1)
-    assert len(fetch_to_wire(bench.fetch(2, 1).request)) == 8
+    assert not bench.fetch(2, 1).request.full
     assert refused(bench.produce, 1) is ErrorCode.KAFKA_STORAGE_ERROR
     assert bench.proposals(1) == []

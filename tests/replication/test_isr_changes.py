@@ -13,8 +13,6 @@ from replication.isr import CommittedIsr, PendingExpand, PendingShrink
 from replication.leader import LeaderRole
 from tests.replication.conftest import LAG
 
-pytestmark = pytest.mark.usefixtures("both_protocols")
-
 ALL = frozenset({1, 2, 3})
 
 

@@ -11,10 +11,6 @@ from msgspec.structs import replace
 
 from kafkawire.batches.header import size_of_batches, stamp
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.transport.before_0_5 import (
-    fetch_from_wire,
-    fetch_to_wire,
-)
 from logstore.segments.scan import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom
 from replication.fetches.fetcher import BATCHES_PER_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
@@ -94,7 +90,6 @@ def test_a_high_watermark_is_sent_again_in_a_new_leader_epoch(many: Any) -> None
 
 def test_a_high_watermark_is_sent_again_if_the_follower_has_ignored_it(many: Any) -> None:
     """A follower ignores replies while its log is busy, and then asks for the same offset."""
-    many.before_0_5 = True  # without a stream
     many.produce(1, index=3)
     many.fetch(2, 1)
     ignored = many.ask(2, 1)
@@ -108,8 +103,9 @@ def test_a_high_watermark_is_sent_again_if_the_follower_has_ignored_it(many: Any
     assert in_reply(many.fetch(2, 1)) == []
 
 
-def test_an_old_follower_is_sent_nothing_more_until_it_has_answered(many: Any) -> None:
-    many.before_0_5 = True
+def test_a_follower_that_syncs_is_sent_nothing_more_until_it_has_answered(many: Any) -> None:
+    many.configure(flush_messages=1)
+    many.apply_metadata()
     many.fetch(2, 1)
     many.produce(1, b"a")
     exchange = many.ask(2, 1)
@@ -118,6 +114,7 @@ def test_an_old_follower_is_sent_nothing_more_until_it_has_answered(many: Any) -
     session = many.brokers[1].sessions.of(2)
     assert session.collect(1 << 20, may_wait=False) is None
     many.deliver(2, 1, exchange)
+    many.sync(2)
     exchange = many.fetch(2, 1)
     assert in_reply(exchange) == [0]
     assert many.log_of(2) == [(0, 0), (1, 0)]
@@ -356,11 +353,6 @@ def test_a_short_read_gives_no_partition_the_records_of_another(many: Any) -> No
     assert [many.log_of(2, index) for index in range(3)] == [[], [], []]
 
 
-def test_an_old_fetch_survives_its_encoding(many: Any) -> None:
-    request = many.brokers[2].replicas.fetchers[1].next_request(many.brokers[2].epoch, many.now, 500, 1 << 20)
-    assert fetch_from_wire(fetch_to_wire(request)) == request
-
-
 def test_a_batch_that_does_not_fit_comes_first_the_next_time_and_alone(many: Any) -> None:
     """A reply holds at most `max_bytes` or a single batch; two large batches would exceed the limit."""
     many.fetch(2, 1, times=2)
@@ -378,7 +370,6 @@ def test_a_fetch_of_zero_bytes_gets_the_first_batch(many: Any) -> None:
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
-@pytest.mark.usefixtures("both_protocols")
 def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: bool) -> None:
     total = 2 * BATCHES_PER_STEP + 7
     for _ in range(total):
@@ -393,7 +384,7 @@ def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: boo
             fetcher.follow(follower)
     assert ends >= {0, BATCHES_PER_STEP}
     assert follower.log.end_offset == (BATCHES_PER_STEP if is_interrupted else total)
-    if is_interrupted and not many.before_0_5:
+    if is_interrupted:
         many.fetch(2, 1)  # the leader verifies what it sends again, MAX_VERIFIED_BATCHES at a time
     many.fetch(2, 1, times=2)
     assert follower.log.end_offset == many.partition(1, 0).high_watermark == total

@@ -13,7 +13,6 @@ from kafkawire.records import build_batch
 from replication.fetches.backlog_window import BacklogWindow
 from replication.fetches.fetch_messages import (
     MAX_REPLIES,
-    FetchedPartition,
     ReplicaFetchReply,
     StreamFetch,
     decode_fetch,
@@ -325,11 +324,11 @@ def test_a_follower_keeps_the_leaders_epoch_starts_in_a_gap() -> None:
     assert line.bench.partition(FOLLOWER).log.epoch_starts(0, 10, 10) == [(0, 0), (1, 3), (2, 6)]
 
 
-def test_a_cluster_with_older_releases_sends_no_epoch_starts() -> None:
+def test_a_cluster_below_their_level_sends_no_epoch_starts() -> None:
     line = line_with_epochs_in_a_gap(has_level=False)
     line.serve()
     entries = [entry for reply in line.replies for entry in decode_reply(memoryview(reply))[0].partitions]
-    assert [type(entry) for entry in entries] == [FetchedPartition]
+    assert [entry.epoch_starts for entry in entries] == [()]
 
 
 def test_a_congested_leader_collects_records_for_fewer_replies() -> None:

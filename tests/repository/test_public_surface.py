@@ -15,7 +15,7 @@ from tests.repository.json_fields import value_fields
 from tests.repository.public_surface import surface, taken_away
 
 RELEASED = json.loads(Path(__file__).with_name("public_surface.json").read_text())
-CANNOT_OCCUR = ("log.epoch_corrected", "log.unconfirmed_gap")
+CANNOT_OCCUR = ("bulk.cut", "log.epoch_corrected", "log.unconfirmed_gap")
 """Events of the latest release whose cause is gone."""
 
 

@@ -13,8 +13,6 @@ from typing import Any
 import pytest
 
 from kraft.server.transport import NodeServer, Peer, PeerOptions
-from kraft.server.transport.handshake import FRAMES_HEADER
-from kraft.server.transport.server import server as server_module
 
 SECRET = b"a secret of thirty-two bytes ...."
 CLUSTER = "cluster-1"
@@ -106,12 +104,6 @@ async def loopback() -> AsyncIterator[Loopback]:
     network = Loopback()
     yield network
     await network.close()
-
-
-@pytest.fixture
-def websockets(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Servers offer no frames, as before 0.5.0."""
-    monkeypatch.delitem(server_module._OFFERS, FRAMES_HEADER)
 
 
 class _Watching(logging.Handler):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -23,15 +24,11 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
 from kraft.server.broker.replication.fetch_server import FetchServer
+from kraft.server.broker.replication.fetch_streams import STREAM
 from kraft.server.controller.endpoints import FEED_ITEM
 from kraft.server.node import MAX_METADATA_BATCH
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
 from kraft.server.transport import DEFAULT_LIMITS
-from kraft.server.transport.before_0_5 import (
-    FETCH,
-    fetch_reply_from_wire,
-    fetch_to_wire,
-)
 from logstore.config import LogConfig
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
@@ -39,7 +36,7 @@ from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
 from metadata.configs.types import Between, ConfigKey, ConfigType
 from metadata.controller.decision import MAX_ITEMS
 from metadata.image import PartitionImage
-from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch
+from replication.fetches.fetch_messages import FetchFrom, StreamFetch, decode_reply, encode_fetch
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -103,27 +100,26 @@ class Leading:
         return self.partition if key == KEY else None
 
 
-@pytest.mark.parametrize("bulk", [False, True], ids=["link", "sendfile"])
-async def test_the_largest_record_that_a_client_can_send_is_replicated(
-    loopback: Any, tmp_path: Path, bulk: bool
-) -> None:
+async def test_the_largest_record_that_a_client_can_send_is_replicated(loopback: Any, tmp_path: Path) -> None:
     size = BROKER_KEYS["socket.request.max.bytes"].default
     assert isinstance(size, int)
     leading = Leading(tmp_path)
     batch = build_batch([(NOW_MS, None, bytes(size - 1000))])
     leading.partition.append(memoryview(bytearray(batch)), 1, 0.0, NOW_MS)
     server = loopback.server()
-    server.handlers.handle(FETCH, leading.server.calls.fetch)
+    leading.server.register(server.handlers)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
 
-    request = ReplicaFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [])
-    reply = await peer.call(FETCH, fetch_to_wire(request), timeout=loopback.timeout, bulk=bulk)
-    (fetched,) = fetch_reply_from_wire(reply.value).partitions
-    assert fetched.size == len(batch) == len(reply.payload)
+    request = StreamFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [], (), 1 << 20)
+    replies = asyncio.Queue[Any]()
+    peer.open_channel(STREAM, replies.put_nowait, replies.put_nowait).send(encode_fetch(request))
+    reply, records = decode_reply(await asyncio.wait_for(replies.get(), loopback.timeout))
+    (fetched,) = reply.partitions
+    assert fetched.size == len(batch) == len(records)
     (tmp_path / "follower").mkdir()
     config = LogConfig(max_message_bytes=INT_MAX)
     copy = Log.open(LocalStorage(), str(tmp_path / "follower"), config, now_ms=NOW_MS)
-    assert copy.append_as_follower(reply.payload).last_offset == 0
+    assert copy.append_as_follower(records).last_offset == 0
     assert loopback.bugs == []
 
 

@@ -1,4 +1,4 @@
-"""Plain frames and channels, and the WebSocket for servers that offer no frames."""
+"""Plain frames and channels."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.server.transport import CallResult, Limits, PeerUnavailable, ProtocolError
+from kraft.server.transport import PeerUnavailable, ProtocolError
 from kraft.server.transport.frames import BUFFER_SIZE, FramedSocket
 from kraft.server.transport.server.channel import ServedChannel
 
@@ -30,6 +30,9 @@ class Wire(asyncio.Transport):
 
     def set_protocol(self, protocol: Any) -> None:
         self._protocol = protocol
+
+    def get_write_buffer_size(self) -> int:
+        return len(self.written)
 
     def pause_reading(self) -> None:
         """Nothing is read by itself."""
@@ -85,14 +88,43 @@ async def test_a_server_is_silent_until_the_client_has_sent_a_frame() -> None:
     assert wire.written == bytes(4)
 
 
-@pytest.mark.usefixtures("websockets")
-async def test_a_server_without_frames_is_called_over_the_websocket(loopback: Any) -> None:
-    server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: CallResult(None, [value]))
-    peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    assert not peer.has_channels
-    for value in (b"small", bytes(2 * Limits().whole)):
-        assert (await peer.call("echo", value, timeout=loopback.timeout)).payload == value
+async def test_messages_keep_their_order_while_the_socket_is_full() -> None:
+    frames, wire = framed(pytest.fail)
+    frames.pause_writing()
+    assert all(map(frames.post, (b"a", b"b")))
+    draining = asyncio.create_task(frames.drained())
+    await asyncio.sleep(0)
+    assert not draining.done()
+    frames.resume_writing()
+    await draining
+    assert frames.post(b"c")
+    assert wire.written.split(b"\0\0\0\1") == [b"", b"a", b"b", b"c"]
+
+
+async def test_what_exceeds_the_limit_closes_the_link() -> None:
+    wire, overflows = Wire(), list[str]()
+    frames = FramedSocket(wire, 100, 10, lambda: overflows.append("now"))
+    frames.pause_writing()
+    assert frames.post(b"x" * 11)
+    assert overflows == []
+    assert not frames.post(b"y")
+    assert not frames.post(b"z")
+    assert overflows == ["now"]
+    await frames.drained()
+    assert wire.written.endswith(b"x")
+
+
+@pytest.mark.parametrize("end", [FramedSocket.close, FramedSocket.eof_received])
+async def test_an_end_while_the_socket_is_full_ends_the_waiting(
+    end: Callable[[FramedSocket], object],
+) -> None:
+    frames, _ = framed(pytest.fail)
+    frames.pause_writing()
+    draining = asyncio.create_task(frames.drained())
+    await asyncio.sleep(0)
+    end(frames)
+    await draining
+    assert not frames.post(b"a")
 
 
 class Zeros(NamedTuple):

@@ -9,12 +9,9 @@ from hypothesis import strategies as st
 
 from kraft.server.transport import AuthenticationError, Limits, ProtocolError
 from kraft.server.transport.handshake import (
-    LINK_PATH,
     ClientHandshake,
     Identity,
-    ReplayWindow,
     ServerHandshake,
-    Signer,
 )
 
 SECRET = b"s" * 32
@@ -27,7 +24,7 @@ def server_handshake(secret: bytes = SECRET, identity: Identity = SERVER) -> Ser
     return ServerHandshake(identity, secret, LIMITS)
 
 
-def authenticate(server: ServerHandshake, client: ClientHandshake, now: float = 0.0) -> Signer:
+def authenticate(server: ServerHandshake, client: ClientHandshake, now: float = 0.0) -> str:
     challenge, mismatch = server.hello(client.hello(), now)
     assert mismatch is None
     transcript, proof = client.challenged(challenge)
@@ -36,8 +33,8 @@ def authenticate(server: ServerHandshake, client: ClientHandshake, now: float = 
 
 def test_both_sides_learn_who_the_other_is() -> None:
     server = server_handshake()
-    signer = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
-    session = server.open(signer.sign(LINK_PATH, b"")[1], 0.0)
+    authorization = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
+    session = server.open(authorization, 0.0)
     assert session.client == CLIENT
 
 
@@ -102,11 +99,11 @@ def test_a_proof_is_good_once_and_not_for_long() -> None:
 
 def test_a_link_is_opened_once_and_not_for_long() -> None:
     server = server_handshake()
-    authorization = authenticate(server, ClientHandshake(CLIENT, SECRET, 7)).sign(LINK_PATH, b"")[1]
+    authorization = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
     server.open(authorization, 1.0)
     with pytest.raises(AuthenticationError):
         server.open(authorization, 1.0)
-    late = authenticate(server, ClientHandshake(CLIENT, SECRET, 7), 10.0).sign(LINK_PATH, b"")[1]
+    late = authenticate(server, ClientHandshake(CLIENT, SECRET, 7), 10.0)
     with pytest.raises(AuthenticationError, match="expired"):
         server.open(late, 15.1)
 
@@ -121,22 +118,12 @@ def test_challenges_are_bounded_and_the_oldest_gives_way() -> None:
         server.prove(proof, 0.0)
 
 
-@pytest.mark.parametrize("field", ["path", "body"])
-def test_a_request_is_signed_as_a_whole(field: str) -> None:
+def test_a_link_needs_the_signature_of_its_own_session() -> None:
     server = server_handshake()
-    signer = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
-    session = server.open(signer.sign(LINK_PATH, b"")[1], 0.0)
-    counter, authorization = signer.sign("/rpc/a", b"body")
-    proof = bytes.fromhex(authorization.rsplit(".", 1)[1])
+    own, other = (authenticate(server, ClientHandshake(CLIENT, SECRET, 7)) for _ in range(2))
     with pytest.raises(AuthenticationError, match="signature"):
-        session.verify(
-            "/rpc/b" if field == "path" else "/rpc/a", counter, proof, b"body" if field == "path" else b""
-        )
-    with pytest.raises(AuthenticationError, match="signature"):
-        session.verify("/rpc/a", counter + 1, proof, b"body")
-    session.verify("/rpc/a", counter, proof, b"body")
-    with pytest.raises(AuthenticationError, match="before"):
-        session.verify("/rpc/a", counter, proof, b"body")
+        server.open(own[:-64] + other[-64:], 0.0)
+    assert server.open(own, 0.0).client == CLIENT
 
 
 @given(st.binary(max_size=200))
@@ -155,15 +142,3 @@ def test_hostile_handshakes_are_refused_and_nothing_else_happens(data: bytes) ->
 def test_another_version_is_named() -> None:
     with pytest.raises(ProtocolError, match="version 2"):
         server_handshake().hello(cbor2.dumps([2, "whatever follows"]), 0.0)
-
-
-@given(st.lists(st.integers(-2, 60), max_size=80))
-def test_a_replay_window_accepts_each_counter_once(counters: list[int]) -> None:
-    size = 16
-    window, seen, highest = ReplayWindow(size), set[int](), -1
-    for counter in counters:
-        expected = counter >= 0 and counter not in seen and counter > highest - size
-        assert window.accept(counter) == expected
-        if expected:
-            seen.add(counter)
-            highest = max(highest, counter)

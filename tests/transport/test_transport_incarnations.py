@@ -107,7 +107,7 @@ async def test_a_link_to_a_process_that_was_replaced_is_dropped(loopback: Any) -
 
 
 async def test_a_process_that_does_not_say_which_it_is_will_do(loopback: Any) -> None:
-    """A release without incarnations neither sends nor receives the fourth value."""
+    """A controller in a takeover neither sends nor receives the fourth value."""
     _, port = await serving(loopback, ORIGINAL)
     old = ClientHandshake(Identity(loopback.client_id, loopback.cluster), loopback.secret, loopback.server_id)
     url = f"http://127.0.0.1:{port}{HELLO_PATH}"

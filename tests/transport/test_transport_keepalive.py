@@ -59,7 +59,7 @@ async def slow_wire(port: int) -> AsyncIterator[int]:
             await ended.acquire()
 
 
-@pytest.mark.parametrize("style", ["parts", "whole", "bulk"])
+@pytest.mark.parametrize("style", ["parts", "whole"])
 async def test_a_link_lives_while_the_bytes_of_a_large_reply_move(loopback: Any, style: str) -> None:
     whole = PAYLOAD * 2 if style == "whole" else PIECE
     limits = Limits(dead_after=DEAD_AFTER, whole=whole, part=PIECE)
@@ -70,7 +70,7 @@ async def test_a_link_lives_while_the_bytes_of_a_large_reply_move(loopback: Any,
         peer = await loopback.connect(
             port, PeerOptions(limits=limits, incarnation="0c" * 16), on_down=down.set
         )
-        reply = await peer.call("large", None, timeout=loopback.timeout, bulk=style == "bulk")
+        reply = await peer.call("large", None, timeout=loopback.timeout)
         assert len(reply.payload) == PAYLOAD
         assert (await peer.call("echo", 1, timeout=loopback.timeout)).value == 1
         assert not down.is_set()
@@ -95,15 +95,14 @@ def without_stalls() -> Iterator[None]:
         yield
 
 
-@pytest.mark.parametrize("bulk", [False, True])
-async def test_a_reply_may_take_longer_than_the_timeout_while_it_moves(loopback: Any, bulk: bool) -> None:
+async def test_a_reply_may_take_longer_than_the_timeout_while_it_moves(loopback: Any) -> None:
     limits = Limits(dead_after=loopback.timeout, whole=PIECE, part=PIECE)
     server = loopback.server(limits=limits)
     server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(PAYLOAD)]))
     async with slow_wire(await server.start("127.0.0.1", 0)) as port:
         peer = await loopback.connect(port, PeerOptions(limits=limits, incarnation="0c" * 16))
         with without_stalls():
-            reply = await peer.call("large", None, timeout=DEAD_AFTER, bulk=bulk)
+            reply = await peer.call("large", None, timeout=DEAD_AFTER)
         assert len(reply.payload) == PAYLOAD
         await peer.close()
 
@@ -124,7 +123,7 @@ async def test_an_idle_link_stays(loopback: Any) -> None:
 
 
 class SilentSocket:
-    """A WebSocket with fixed milliseconds of silence, which collects its control frames."""
+    """A link with fixed milliseconds of silence, which collects its control frames."""
 
     def __init__(self, sent: int, received: int) -> None:
         self._info = struct.pack("<44xI4xI", sent, received)

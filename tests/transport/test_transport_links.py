@@ -14,23 +14,19 @@ from kraft.server.transport import CallResult, Limits, Link, PeerOptions, PeerTi
 from logstore.disk.storage import StorageError
 from tests.stalls import skip_loop_time
 
-BULK = pytest.mark.parametrize("bulk", [False, True], ids=["link", "bulk"])
 
-
-@BULK
-async def test_a_call_is_answered(loopback: Any, bulk: bool) -> None:
+async def test_a_call_is_answered(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle(
         "whoami", lambda link, value: CallResult([link.peer_id, link.peer_role, value], [b"pay", b"load"])
     )
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(role="broker"))
-    reply = await peer.call("whoami", {"n": 1}, timeout=5, bulk=bulk)
+    reply = await peer.call("whoami", {"n": 1}, timeout=5)
     assert reply.value == [loopback.client_id, "broker", {"n": 1}]
     assert bytes(reply.payload) == b"payload"
 
 
-@BULK
-async def test_calls_overtake_each_other(loopback: Any, bulk: bool) -> None:
+async def test_calls_overtake_each_other(loopback: Any) -> None:
     server, waiting = loopback.server(), dict[str, asyncio.Future[CallResult]]()
     both = asyncio.Event()
 
@@ -42,8 +38,8 @@ async def test_calls_overtake_each_other(loopback: Any, bulk: bool) -> None:
 
     server.handlers.handle("later", later)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    first = asyncio.create_task(peer.call("later", "first", timeout=5, bulk=bulk))
-    second = asyncio.create_task(peer.call("later", "second", timeout=5, bulk=bulk))
+    first = asyncio.create_task(peer.call("later", "first", timeout=5))
+    second = asyncio.create_task(peer.call("later", "second", timeout=5))
     await loopback.soon(both)
     waiting["second"].set_result(CallResult(2))
     assert (await second).value == 2
@@ -92,8 +88,7 @@ async def test_big_values_and_payloads_cross_both_ways(loopback: Any) -> None:
         assert reply.payload == data
 
 
-@BULK
-async def test_what_a_handler_raises_reaches_the_caller(loopback: Any, bulk: bool) -> None:
+async def test_what_a_handler_raises_reaches_the_caller(loopback: Any) -> None:
     def refuse(link: Link, value: Any) -> CallResult:
         raise KafkaError(ErrorCode.NOT_CONTROLLER, "ask node 2")
 
@@ -105,20 +100,19 @@ async def test_what_a_handler_raises_reaches_the_caller(loopback: Any, bulk: boo
     server.handlers.handle("fail", fail)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(KafkaError, match="ask node 2") as refused:
-        await peer.call("refuse", None, timeout=5, bulk=bulk)
+        await peer.call("refuse", None, timeout=5)
     assert refused.value.code is ErrorCode.NOT_CONTROLLER
     with pytest.raises(KafkaError) as failed:
-        await peer.call("fail", None, timeout=5, bulk=bulk)
+        await peer.call("fail", None, timeout=5)
     assert failed.value.code is ErrorCode.KAFKA_STORAGE_ERROR
     with pytest.raises(KafkaError) as unknown:
-        await peer.call("no-such-method", None, timeout=5, bulk=bulk)
+        await peer.call("no-such-method", None, timeout=5)
     assert unknown.value.code is ErrorCode.UNSUPPORTED_VERSION
     assert loopback.bugs == []
 
 
-@BULK
 @pytest.mark.parametrize("style", ["inline", "task", "reply"])
-async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, bulk: bool, style: str) -> None:
+async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, style: str) -> None:
     def inline(link: Link, value: Any) -> CallResult:
         raise ZeroDivisionError
 
@@ -133,10 +127,10 @@ async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, bulk: b
     server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(KafkaError) as caught:
-        await peer.call("bug", None, timeout=5, bulk=bulk)
+        await peer.call("bug", None, timeout=5)
     assert caught.value.code is ErrorCode.UNKNOWN_SERVER_ERROR
     assert len(loopback.bugs) == 1
-    assert (await peer.call("echo", 1, timeout=5, bulk=bulk)).value == 1
+    assert (await peer.call("echo", 1, timeout=5)).value == 1
 
 
 async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) -> None:
@@ -161,8 +155,7 @@ async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) ->
     assert [type(error) for error in loopback.bugs] == [ZeroDivisionError, ZeroDivisionError]
 
 
-@BULK
-async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any, bulk: bool) -> None:
+async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any) -> None:
     server, replies = loopback.server(), list[asyncio.Future[CallResult]]()
 
     def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
@@ -173,8 +166,8 @@ async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any, bu
     server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(PeerTimeout, match="never"):
-        await peer.call("never", None, timeout=0.05, bulk=bulk)
-    assert (await peer.call("echo", 1, timeout=5, bulk=bulk)).value == 1
+        await peer.call("never", None, timeout=0.05)
+    assert (await peer.call("echo", 1, timeout=5)).value == 1
     assert peer.connected
 
 
@@ -326,8 +319,6 @@ async def test_calls_to_a_peer_that_is_away_fail_at_once(loopback: Any) -> None:
     peer = loopback.peer(1)
     with pytest.raises(PeerUnavailable, match="not started"):
         await peer.call("echo", 1, timeout=5)
-    with pytest.raises(PeerUnavailable):
-        await peer.call("echo", 1, timeout=5, bulk=True)
     with pytest.raises(PeerUnavailable):
         await anext(peer.stream("echo", 1))
     assert not peer.notify("echo", 1)

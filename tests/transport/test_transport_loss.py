@@ -309,20 +309,6 @@ async def test_a_port_in_use_is_reported(loopback: Any) -> None:
         await loopback.server().start("127.0.0.1", port)
 
 
-@pytest.mark.usefixtures("websockets")
-async def test_a_ping_on_a_link_that_is_closing_loses_the_link_and_no_more(loopback: Any) -> None:
-    """A resumed process finds a ping on a link that its own heartbeat has just timed out."""
-    _, port = await echo_server(loopback)
-    peer, changes = recorded(loopback, port)
-    assert await changes.get() == "up"
-    socket = peer._state.connection._socket
-    socket._response.connection.transport.close()
-    socket._reader.feed_data(aiohttp.WSMessage(aiohttp.WSMsgType.PING, b"", None), 0)
-    assert await changes.get() == "down"
-    assert await changes.get() == "up"
-    assert (await peer.call("echo", 1, timeout=5)).value == 1
-
-
 async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
     loopback: Any, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

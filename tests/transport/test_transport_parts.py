@@ -6,15 +6,13 @@ import asyncio
 import tracemalloc
 from typing import Any
 
-import aiohttp
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.transport import CallResult, Limits, Link, PeerOptions, ProtocolError
-from kraft.server.transport.before_0_5 import SendQueue
-from kraft.server.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, ClientHandshake, Identity
-from kraft.server.transport.messages import Kind, LinkMessage, decode, encode
+from kraft.server.transport.messages import Kind, LinkMessage, decode
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
+from tests.transport.test_transport_frames import framed
 
 SMALL = Limits(max_header=1000, max_payload=1000, whole=100, part=40)
 
@@ -60,24 +58,14 @@ async def test_a_large_request_and_its_reply_arrive_whole(loopback: Any) -> None
     assert reply.payload == value + b"end"
 
 
-async def test_a_release_without_parts_gets_large_messages_whole(loopback: Any) -> None:
-    """The old release would treat a part as a broken link, and could not replicate from upgraded brokers."""
-    server = loopback.server()
-    server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(17 << 20)]))
-    port = await server.start("127.0.0.1", 0)
-    identity = Identity(loopback.client_id, loopback.cluster, "broker")
-    client_handshake = ClientHandshake(identity, loopback.secret, loopback.server_id)
-    async with aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http:
-        async with http.post(HELLO_PATH, data=client_handshake.hello()) as challenge:
-            transcript, proof = client_handshake.challenged(await challenge.read())
-        async with http.post(PROOF_PATH, data=proof) as accepted:
-            signer = client_handshake.accepted(transcript, await accepted.read())
-        _, authorization = signer.sign(LINK_PATH, b"")
-        head = {"Authorization": authorization}
-        async with http.ws_connect(LINK_PATH, headers=head, max_msg_size=80 << 20) as link:
-            await link.send_bytes(encode(Kind.CALL, 1, "large", bytes(17 << 20), limits=Limits()))
-            reply = decode(await link.receive_bytes(timeout=loopback.timeout), Limits())
-    assert (reply.kind, reply.id, len(reply.payload)) == (Kind.REPLY, 1, 17 << 20)
+async def test_a_peer_without_an_incarnation_gets_large_messages_whole(loopback: Any) -> None:
+    """The controllers of a takeover have none."""
+    server, file = loopback.server(), CountedFile(17 << 20)
+    server.handlers.handle("large", lambda link, value: CallResult(len(value), [file]))
+    peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions())
+    reply = await peer.call("large", bytes(17 << 20), timeout=loopback.timeout)
+    assert (reply.value, len(reply.payload)) == (17 << 20, 17 << 20)
+    assert file.reads <= 1
 
 
 async def test_a_small_call_does_not_wait_for_a_large_reply(loopback: Any) -> None:
@@ -109,18 +97,14 @@ async def test_nothing_more_is_read_for_a_caller_that_gave_up(loopback: Any) -> 
 
 
 async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_as_it_is() -> None:
-    socket_has_room, failures = asyncio.Event(), list[Exception]()
-
-    async def send(data: bytes) -> None:
-        await socket_has_room.wait()
-
-    outbox = SendQueue(send, 1000, lambda: None)
+    (outbox, _), failures = framed(pytest.fail), list[Exception]()
+    outbox.pause_writing()
     sender = PartsSender(outbox, failures.append)
     outbox.post(b"a small one")
     sender.post(Parts(1, bytes(200), (), SMALL))
     await asyncio.sleep(0)
     sender.forget(1)
-    socket_has_room.set()
+    outbox.resume_writing()
     await outbox.drained()
     await asyncio.sleep(0)
     sender.post(Parts(2, bytes(200), (), SMALL))

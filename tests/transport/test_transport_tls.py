@@ -25,7 +25,7 @@ from kraft.server.transport.security import SECRET_ONLY, LinkSecurity
 from kraft.server.transport.server.acceptor import BREAKS_OF_A_REFUSAL
 from kraft.server.transport.server.routes import OWN_LOGIN, PROBES
 from logstore.disk.storage import LocalStorage
-from tests.transport.test_transport_bulk import Slice
+from tests.transport.test_transport_slices import Slice
 
 VALID = Validity.days(30)
 AUTHORITY = make_authority("ours", VALID)
@@ -94,7 +94,7 @@ class CountedWaits(random.Random):
 
 
 def schemes(server: Any) -> set[bool]:
-    """Whether each link and bulk connection is encrypted."""
+    """Whether each link is encrypted."""
     port = server._port
     trusted = set(port._runner.server.connections).difference(port._strangers.unanswered)
     transports = [each.transport for each in trusted if each.transport]
@@ -131,16 +131,15 @@ def test_calls_and_slices_of_files_cross_the_network_encrypted(
         async with asyncio.TaskGroup() as group, await asyncio.start_server(tap, "127.0.0.1") as wire:
             try:
                 peer = await loopback.connect(wire.sockets[0].getsockname()[1], dialling(security()))
-                for bulk in (False, True):
-                    reply = await peer.call("read", "must not be seen", timeout=60, bulk=bulk)
-                    assert bytes(reply.payload) == DATA
+                reply = await peer.call("read", "must not be seen", timeout=60)
+                assert bytes(reply.payload) == DATA
             finally:
                 await loopback.close()
         assert loopback.bugs == []
 
     (asyncio.run if name == "asyncio" else pytest.importorskip("uvloop").run)(main())
     file.close()
-    assert len(seen) > 2 * len(DATA)
+    assert len(seen) > len(DATA)
     assert b"must not be seen" not in seen
 
 
@@ -213,7 +212,7 @@ async def test_optional_tls_is_used_wherever_both_nodes_have_it(
 ) -> None:
     server, port = await serve(loopback, SECRET_ONLY if server_has is None else security(OWN, server_has))
     peer = await loopback.connect(port, dialling(security(OWN, client_has) if client_has else SECRET_ONLY))
-    assert (await peer.call("echo", 1, timeout=60, bulk=True)).value == 1
+    assert (await peer.call("echo", 1, timeout=60)).value == 1
     assert schemes(server) == {is_encrypted}
 
 
@@ -253,7 +252,7 @@ async def test_an_open_link_makes_its_bulk_calls_with_the_reloaded_stores(
     (tmp_path / "ca.pem").write_text(OTHER_AUTHORITY.certificate_pem)
     for tls in (server_tls, client_tls) * 2:
         await tls.check_files()
-    assert (await peer.call("echo", 1, timeout=60, bulk=True)).value == 1
+    assert (await peer.call("echo", 1, timeout=60)).value == 1
     assert server.links == (link,)
     trusting = {"ssl.truststore.certificates": OTHER_AUTHORITY.certificate_pem}
     await loopback.connect(port, dialling(security(FOREIGN, trusting)))
@@ -289,7 +288,7 @@ async def test_the_previous_secret_joins_old_and_new_nodes_and_no_others(loopbac
     _, of_new = await serve(loopback, SECRET_ONLY, secret=new)
     for port in (of_old, of_changing, of_new):
         peer = await loopback.connect(port, dialling(changing), secret=new)
-        assert (await peer.call("echo", 1, timeout=60, bulk=True)).value == 1
+        assert (await peer.call("echo", 1, timeout=60)).value == 1
     for secret in (old, new):
         await loopback.connect(of_changing, secret=secret)
     loopback.peer(of_changing, secret=b"a third secret").start()

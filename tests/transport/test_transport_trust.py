@@ -26,10 +26,11 @@ from kraft.server.transport.handshake import (
     HELLO_PATH,
     LINK_PATH,
     PROOF_PATH,
+    RELEASE_HEADER,
     ClientHandshake,
     Identity,
-    Signer,
 )
+from kraft.server.transport.server import server as server_module
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import AuthenticationFailures
 from tests.own_nodes import ShiftedClock
@@ -168,61 +169,72 @@ class Raw:
 
     def __init__(self, http: aiohttp.ClientSession, port: int, loopback: Any) -> None:
         self.http = http
-        self.url = f"http://127.0.0.1:{port}"
+        self.link_url = f"http://127.0.0.1:{port}{LINK_PATH}?frames=1"
         self.port = port
         identity = Identity(loopback.client_id, loopback.cluster)
         self.client_handshake = ClientHandshake(identity, loopback.secret, loopback.server_id)
 
-    async def prove(self) -> tuple[bytes, Signer]:
+    async def prove(self) -> tuple[bytes, str]:
         _, challenge = await post(self.http, self.port, HELLO_PATH, self.client_handshake.hello())
         transcript, proof = self.client_handshake.challenged(challenge or b"")
         _, accepted = await post(self.http, self.port, PROOF_PATH, proof)
         return proof, self.client_handshake.accepted(transcript, accepted or b"")
 
 
-async def post(
-    http: aiohttp.ClientSession, port: int, path: str, body: Any, authorization: str = ""
-) -> tuple[int, bytes | None]:
-    headers = {"Authorization": authorization} if authorization else {}
-    async with http.post(f"http://127.0.0.1:{port}{path}", data=body, headers=headers) as response:
+async def post(http: aiohttp.ClientSession, port: int, path: str, body: Any) -> tuple[int, bytes | None]:
+    async with http.post(f"http://127.0.0.1:{port}{path}", data=body) as response:
         return response.status, await response.read() if response.status == 200 else None
 
 
-async def test_a_replayed_proof_link_or_call_is_refused(loopback: Any) -> None:
-    calls = []
+async def test_a_replayed_proof_or_link_is_refused(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("count", lambda link, value: CallResult(calls.append(value)))
     port = await server.start("127.0.0.1", 0)
     async with aiohttp.ClientSession() as http:
         raw = Raw(http, port, loopback)
-        proof, signer = await raw.prove()
+        proof, authorization = await raw.prove()
         assert (await post(http, port, PROOF_PATH, proof))[0] == 401
 
-        link = {"Authorization": signer.sign(LINK_PATH, b"")[1]}
-        async with http.ws_connect(raw.url + LINK_PATH, headers=link):
+        link = {"Authorization": authorization}
+        async with http.ws_connect(raw.link_url, headers=link):
             with pytest.raises(aiohttp.WSServerHandshakeError, match="401"):
-                await http.ws_connect(raw.url + LINK_PATH, headers=link)
-
-            body = cbor2.dumps("once")
-            _, authorization = signer.sign("/rpc/count", body)
-            assert (await post(http, port, "/rpc/count", body, authorization))[0] == 200
-            assert (await post(http, port, "/rpc/count", body, authorization))[0] == 401
-            assert (await post(http, port, "/rpc/other", body, authorization))[0] == 401
-            _, authorization = signer.sign("/rpc/count", body)
-            assert (await post(http, port, "/rpc/count", cbor2.dumps("twice"), authorization))[0] == 401
-            assert (await post(http, port, "/rpc/count", body))[0] == 401
-    assert calls == ["once"]
-    assert server.failures.count == 6
+                await http.ws_connect(raw.link_url, headers=link)
+            assert server.failures.count == 2
 
 
-async def test_a_bulk_call_needs_its_link(loopback: Any) -> None:
+@pytest.mark.parametrize(
+    ("version", "named"), [(None, "no version"), ("0.9.0", "0.9.0"), ("0.19.1", "0.19.1")]
+)
+async def test_a_server_that_states_an_old_version_is_left_alone(
+    loopback: Any,
+    watch: Callable[[str], Any],
+    monkeypatch: pytest.MonkeyPatch,
+    version: str | None,
+    named: str,
+) -> None:
+    monkeypatch.setattr(server_module, "_OFFERS", {RELEASE_HEADER: version} if version else {})
     server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: CallResult(value))
-    port = await server.start("127.0.0.1", 0)
-    async with aiohttp.ClientSession() as http:
-        _, signer = await Raw(http, port, loopback).prove()
-        body = cbor2.dumps(1)
-        assert (await post(http, port, "/rpc/echo", body, signer.sign("/rpc/echo", body)[1]))[0] == 401
+    _, event = await refused(loopback, watch, await server.start("127.0.0.1", 0))
+    assert named in event["reason"]
+    assert "A rolling upgrade needs 0.20.0 or later" in event["reason"]
+    assert server.links == ()
+
+
+@pytest.mark.parametrize("version", ["0.20.0", "0.100.0", "1.0.0rc1", "custom"])
+async def test_any_other_version_is_linked(
+    loopback: Any, monkeypatch: pytest.MonkeyPatch, version: str
+) -> None:
+    monkeypatch.setitem(server_module._OFFERS, RELEASE_HEADER, version)
+    port = await loopback.server().start("127.0.0.1", 0)
+    assert (await loopback.connect(port, PeerOptions(role="broker,v16"))).version == version
+
+
+async def test_a_client_that_states_an_old_level_is_turned_away(
+    loopback: Any, watch: Callable[[str], Any]
+) -> None:
+    server, noted = loopback.server(), watch("peer.refused")
+    await refused(loopback, watch, await server.start("127.0.0.1", 0), options=PeerOptions(role="broker,v15"))
+    assert noted.all[0]["reason"].startswith("node 3 runs a release before 0.20.0. A rolling upgrade needs")
+    assert server.links == ()
 
 
 async def test_a_stranger_may_send_no_more_than_a_handshake(loopback: Any) -> None:
@@ -283,18 +295,18 @@ async def test_a_reply_beyond_the_clients_limit_closes_the_link(loopback: Any) -
 
 @pytest.mark.parametrize(
     "data",
-    [b"", b"\x00\x00\x00\xff", b"\x00\x00\x00\x01\x00", b"\x00\x00\x00\x05\x84\x01\x00\x00\xf6"],
-    ids=["empty", "truncated", "no list", "a reply from a client"],
+    [b"\x00", b"\x00\x00\x00\xff", b"\x00\x00\x00\x01\x00", b"\x00\x00\x00\x05\x84\x01\x00\x00\xf6"],
+    ids=["short", "truncated", "no list", "a reply from a client"],
 )
 async def test_a_peer_that_breaks_the_protocol_loses_its_link(loopback: Any, data: bytes) -> None:
     server = loopback.server()
     port = await server.start("127.0.0.1", 0)
     async with aiohttp.ClientSession() as http:
         raw = Raw(http, port, loopback)
-        _, signer = await raw.prove()
-        link = {"Authorization": signer.sign(LINK_PATH, b"")[1]}
-        async with http.ws_connect(raw.url + LINK_PATH, headers=link) as socket:
-            await socket.send_bytes(data)
+        _, authorization = await raw.prove()
+        link = {"Authorization": authorization}
+        async with http.ws_connect(raw.link_url, headers=link) as socket:
+            socket._response.connection.transport.write(len(data).to_bytes(4, "big") + data)
             async with asyncio.timeout(loopback.timeout):
                 assert (await socket.receive()).type is not aiohttp.WSMsgType.BINARY
     assert server.failures.count == 1

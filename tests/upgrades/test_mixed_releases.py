@@ -1,4 +1,4 @@
-"""Nodes of this release and of an earlier release run together, and replace each other under load."""
+"""Nodes of this release and of the latest replace each other under load. An older cluster stops once."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.client.producing.lanes import ProducerOptions
 from kraft.launch.children import StartError, concurrently
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
+from kraft.server.transport.releases import OLDEST_RELEASE
 from metadata.levels import FIRST_RELEASES, NEWEST_LEVEL, Level
 from tests.admin.support import CommandOutput, CommandRunner, isolate
 from tests.cluster.conftest import Load, ObservedCluster
@@ -44,6 +45,13 @@ class MixedCluster:
             each.processes[node_id] for each in (self.old, self.new) if each.processes[node_id].running
         ]
         assert await process.terminate(START_TIMEOUT) == 0, process.log_tail()
+
+    async def restart_all(self, release: LocalCluster) -> None:
+        """Stop the brokers and then the controllers that run, and start all nodes with `release`."""
+        for node_id in sorted(release.processes):
+            if any(each.processes[node_id].running for each in (self.old, self.new)):
+                await self.stop(node_id)
+        await self.start(release, *release.processes)
 
     async def until_whole(self) -> None:
         """Wait until all replicas and all voters are in sync."""
@@ -81,7 +89,7 @@ class MixedCluster:
 
 @pytest.fixture(scope="module")
 def old_site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpacked_wheel(tmp_path_factory.mktemp("old-release"), getattr(request, "param", OLDEST))
+    return unpacked_wheel(tmp_path_factory.mktemp("old-release"), getattr(request, "param", LATEST))
 
 
 @pytest.fixture
@@ -146,11 +154,94 @@ async def refusal_of(release: LocalCluster, node_id: int) -> str:
     return process.log_tail()
 
 
-async def test_an_upgrade_a_rollback_and_a_final_upgrade_lose_nothing(mixed: MixedCluster) -> None:
+@pytest.mark.parametrize("old_site", [OLDEST, "0.4.0", "0.5.0", "0.6.0", "0.19.1"], indirect=True)
+async def test_an_older_cluster_stops_once_for_an_upgrade_or_a_rollback(mixed: MixedCluster) -> None:
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
     topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
+    level = await mixed.level()
+    async with kraft.connect(new.plan.bootstrap) as client:
+        work = Work(mixed, client, topics)
+        inputs, done = client.topic(topics[1], value=int), []
+
+        async def finish_tasks() -> None:
+            async with inputs.queue("tasks") as queue:
+                await queue.handle(lambda task: done.append(task.value), until_end=True)
+
+        await work.copy_one()
+        for release in (new, old, new):
+            if level >= Level.QUEUES:
+                await finish_tasks()
+            await work.load.more(30)
+            await mixed.restart_all(release)
+            await mixed.until_whole()
+            await work.copy_one()
+        assert await mixed.level() == level
+        assert "upgrade-not-finalized" in (await mixed.command("doctor -o json", status=None)).stdout
+        if level < Level.QUEUES:
+            with pytest.raises(kraft.KafkaError, match="kraft features upgrade"):
+                await finish_tasks()
+
+        await mixed.finalize()
+        await work.replace(new, 1, 101)
+        await finish_tasks()
+        assert sorted(done) == list(range(6))
+        await work.check()
+
+    reason = f"has data of cluster.version {NEWEST_LEVEL}"
+    if not level:
+        reason = f"needs kraft-node {FIRST_RELEASES[NEWEST_LEVEL]} or later"
+    for node_id in (1, 101):
+        await mixed.stop(node_id)
+        assert reason in await refusal_of(old, node_id)
+
+
+@pytest.mark.parametrize(
+    ("old_site", "stated"),
+    [(OLDEST, "states no version"), *((each, f"runs kraft-node {each}") for each in ("0.3.0", "0.19.1"))],
+    indirect=["old_site"],
+)
+async def test_a_node_among_older_nodes_names_the_remedy_and_can_go_back(
+    mixed: MixedCluster, stated: str
+) -> None:
+    old, remedy = mixed.old, f". A rolling upgrade needs {OLDEST_RELEASE} or later. Stop all nodes"
+    await mixed.start(old, *old.processes)
+    await mixed.until_whole()
+    load = Load(mixed.observed, await mixed.observed.create_topic(PARTITIONS), PARTITIONS)
+    dialled, refused = (
+        f"node 102 {stated}{remedy}",
+        f"node 102 runs a release before {OLDEST_RELEASE}{remedy}",
+    )
+    for node_id, lines in ((1, [dialled]), (101, [dialled, refused])):
+        await mixed.stop(node_id)
+        process = mixed.new.processes[node_id]
+        starting = asyncio.create_task(process.start(None))
+        for line in lines:
+            await until(process.log_tail, lambda log, line=line: line in log)
+        await load.more(30)
+        assert process.log_tail().count(dialled) == 1
+        starting.cancel()
+        await asyncio.wait([starting])
+        await process.kill()
+        await mixed.start(old, node_id)
+        await mixed.until_whole()
+    await load.stop()
+    assert (await load.verdict()).held
+
+
+@pytest.mark.parametrize("founder", [OLDEST, "0.4.0"])
+async def test_the_latest_release_rolls_forth_and_back_at_an_old_level(
+    mixed: MixedCluster, founder: str, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    old, new = mixed.old, mixed.new
+    async with old_twin(new, unpacked_wheel(tmp_path_factory.mktemp("founder"), founder)) as first:
+        await mixed.start(first, *first.processes)
+        await mixed.until_whole()
+        topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
+        level = await mixed.level()
+    await mixed.start(old, *old.processes)
+    await mixed.until_whole()
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
         await work.copy_one()
@@ -158,24 +249,20 @@ async def test_an_upgrade_a_rollback_and_a_final_upgrade_lose_nothing(mixed: Mix
         await work.replace(new, 101, 1, 102, 103, 2)
         await mixed.until_refused("Upgrade these nodes first: broker 3")
         await work.replace(new, 3)
-        assert await mixed.level() == 0
-        assert "upgrade-not-finalized" in (await mixed.command("doctor -o json", status=None)).stdout
         topics.append(await mixed.observed.create_topic(2))
 
         await work.replace(old, 2, 103, 1, 101, 3, 102)
         assert len((await mixed.observed.topic(topics[-1])).partitions) == 2
 
-        # An old controller would accept the level as soon as all brokers support it.
         await work.replace(new, 3, 1, 2)
-        await mixed.until_refused("Upgrade all controllers first")
+        await mixed.until_refused("Upgrade these nodes first: controller")
         await work.replace(new, 102, 101, 103)
+        assert await mixed.level() == level < Level.QUEUES
         await mixed.finalize()
         await work.replace(new, 1, 101)
         await work.check()
 
-    for node_id in (1, 101):
-        await mixed.stop(node_id)
-        assert f"needs kraft-node {FIRST_RELEASES[NEWEST_LEVEL]} or later" in await refusal_of(old, node_id)
+    await mixed.stop(1)
     (new.plan.directory / "broker-1").rename(new.plan.directory / "replaced")
     assert "broker 1 is too old for this cluster" in await refusal_of(old, 1)
 
@@ -197,42 +284,8 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     assert f"unknown version {NEWEST_LEVEL} of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
 
 
-@pytest.mark.parametrize("old_site", ["0.4.0"], indirect=True)
-async def test_a_release_without_queues_mixes_and_queues_wait_for_the_final_step(mixed: MixedCluster) -> None:
-    old, new = mixed.old, mixed.new
-    await mixed.start(old, *old.processes)
-    await mixed.until_whole()
-    topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
-    async with kraft.connect(new.plan.bootstrap) as client:
-        work = Work(mixed, client, topics)
-        await work.replace(new, 1, 101, 2)
-        await work.replace(old, 1)
-        await work.replace(new, 3, 102, 1, 103)
-        assert await mixed.level() == Level.SELF_MANAGEMENT
-        inputs, done = client.topic(topics[1], value=int), []
-        with pytest.raises(kraft.KafkaError, match="kraft features upgrade"):
-            async with inputs.queue("early"):
-                pass
-
-        await mixed.finalize()
-        await work.replace(new, 2)
-        async with inputs.queue("late") as queue:
-            await queue.handle(lambda task: done.append(task.value), until_end=True)
-        assert sorted(done) == list(range(9))
-        await work.check()
-
-    await mixed.stop(1)
-    assert f"has data of cluster.version {NEWEST_LEVEL}" in await refusal_of(old, 1)
-
-
-@pytest.mark.parametrize(
-    ("old_site", "level"),
-    [(version, RELEASES[version].format) for version in ("0.5.0", "0.6.0", LATEST)],
-    indirect=["old_site"],
-)
-async def test_a_release_with_queues_mixes_and_returns_under_a_running_queue(
-    mixed: MixedCluster, level: int
-) -> None:
+async def test_the_latest_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
+    level = RELEASES[LATEST].format
     old, new = mixed.old, mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()

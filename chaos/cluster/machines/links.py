@@ -89,7 +89,7 @@ class SimulatedPeer(Peer):
         url = URL.build(scheme="http", host=self._address[0], port=self._address[1])
         upgraded = cast(Any, UpgradedConnection(end))
         peer = Identity(self._peer_id, "simulated")
-        connection = PeerConnection(upgraded, upgraded, upgraded, cast(Any, None), url, DEFAULT_LIMITS, peer)
+        connection = PeerConnection(upgraded, upgraded, upgraded, url, DEFAULT_LIMITS, peer)
         connection.may_rest = True
         return connection
 

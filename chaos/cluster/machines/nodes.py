@@ -36,7 +36,6 @@ from kraft.server.broker.disks.reserve import AUTOMATIC, RESERVE_KEY, DiskReserv
 from kraft.server.config import Address, NodeConfig
 from kraft.server.config.sasl_model import SCRAM_SHA_256, ListenerSasl, SaslConfig
 from kraft.server.config.values import Secret, SecurityProtocol
-from kraft.server.controller.controller_levels import with_level
 from kraft.server.controller.quorum_entry import EntrySettings
 from kraft.server.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.server.data_directories import DirectoryIds, FormatError, claim_directories, id_text
@@ -49,6 +48,7 @@ from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.system.disks import name_rules
 from kraft.server.system.windows_storage import WindowsStorage
 from kraft.server.transport.client.client import PeerOptions
+from kraft.server.transport.releases import with_level
 from kraft.server.transport.server.link import Link
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, write_meta_properties
 from logstore.disk.storage import MakeRoom, Storage, StorageError

@@ -16,7 +16,7 @@ class PeerTimeout(PeerError):  # noqa: N818 - as TimeoutError's short form
 
 
 class AuthenticationError(PeerError):
-    """The peer's secret, cluster id or node id does not match."""
+    """The peer's secret, cluster id or node id does not match, or its release is too old."""
 
 
 class NotPermittedError(AuthenticationError):

@@ -8,8 +8,7 @@ length.
        S → C                      [cluster id, S's node id, nonce S, S's incarnation]
     2. C → S  POST /kraft/proof   [nonce S, H(secret; "client", transcript)]
        S → C                      [session id, H(secret; "server", transcript, session id)]
-    3. C → S  GET /kraft/link     the upgrade to a WebSocket or to plain frames, signed as below
-       C → S  POST /rpc/<method>  a bulk call, signed as below
+    3. C → S  GET /kraft/link     the upgrade to `frames`, signed as below
 
 The transcript is everything that both lines of step 1 say, as each side knows it, so ids and role are what
 the other side claims *and* proves. Neither nonce is chosen by one side alone, so no proof can be used twice.
@@ -19,15 +18,13 @@ it, right or wrong.
 
 Each process draws an incarnation when it starts. The incarnation distinguishes a restored copy from its
 original, which has the same ids and secret. C's incarnation stands behind its role: "broker/7f3a…". If C
-sends no incarnation, S omits its own, which an older C cannot read.
+sends no incarnation, S omits its own.
 
-Both sides then hold the session key H(secret; "session", transcript). A request of the session carries
+Both sides then hold the session key H(secret; "session", transcript). Step 3 carries
 
-    Authorization: Kraft <session id>.<counter>.<H(session key; "request", path, counter, body)>
+    Authorization: Kraft <session id>.0.<H(session key; "request", path, 0, "")>
 
-Each counter is accepted once (`ReplayWindow`). Bulk calls on several connections may overtake each other a
-little. The reply to a bulk call carries `X-Kraft-Proof: H(session key; "reply", counter, header)`. The
-reply's payload is record batches, which have their own checksums. A session ends with its link.
+A session opens one link, and ends with that link.
 
 The handshake neither encrypts an established connection nor protects it against tampering. Both require TLS,
 which `security` adds below the handshake.
@@ -63,16 +60,14 @@ ANY_NODE: Final = -1
 HELLO_PATH: Final = "/kraft/hello"
 PROOF_PATH: Final = "/kraft/proof"
 LINK_PATH: Final = "/kraft/link"
-RPC_PATH: Final = "/rpc/"
 SCHEME: Final = "Kraft "
-AUTHORIZATION: Final = re.compile(SCHEME + r"([0-9a-f]{32})\.([0-9]{1,18})\.([0-9a-f]{64})")
-PROOF_HEADER: Final = "X-Kraft-Proof"
+AUTHORIZATION: Final = re.compile(SCHEME + r"([0-9a-f]{32})\.0\.([0-9a-f]{64})")
 RELEASE_HEADER: Final = "X-Kraft-Version"
-"""The server's version in its response to step 2, for display only. Nodes of 0.1.0 send none."""
+"""The server's version in its response to step 2; see `releases`."""
 FRAMES_HEADER: Final = "X-Kraft-Frames"
-"""The server's offer of `frames`, in its response to step 2. Nodes before 0.5.0 keep to the WebSocket."""
+"""The server's offer of `frames`, in its response to step 2."""
 REST_HEADER: Final = "X-Kraft-Rest"
-"""The server's offer to let the link rest; see `keepalive`. Nodes before 0.20.0 make none."""
+"""The server's offer to let the link rest; see `keepalive`."""
 FRAMES_QUERY: Final = "frames"
 """The query parameter of step 3 by which the client accepts the offer."""
 FRAMES_VERSION: Final = "1"
@@ -109,30 +104,6 @@ def mac(key: bytes, label: str, *parts: Buffer) -> bytes:
         digest.update(len(part).to_bytes(8, "big"))
         digest.update(part)
     return digest.digest()
-
-
-class ReplayWindow:
-    """Accepts each counter once. Rejects counters that are `size` or more below the highest seen."""
-
-    __slots__ = ("_highest", "_seen", "_size")
-
-    def __init__(self, size: int = 1024) -> None:
-        self._size = size
-        self._highest = -1
-        self._seen = 0  # bit n: `highest - n` was seen
-
-    def accept(self, counter: int) -> bool:
-        """True the first time, False for a counter that was seen, is too old, or is negative."""
-        if counter > self._highest:
-            ahead = min(counter - self._highest, self._size)
-            self._seen = ((self._seen << ahead) | 1) & ((1 << self._size) - 1)
-            self._highest = counter
-            return True
-        behind = self._highest - counter
-        if counter < 0 or behind >= self._size or self._seen >> behind & 1:
-            return False
-        self._seen |= 1 << behind
-        return True
 
 
 class Transcript(msgspec.Struct, frozen=True):
@@ -172,15 +143,8 @@ class Transcript(msgspec.Struct, frozen=True):
         return mac(secret, "session", self._encoded())
 
 
-def sign_request(session_id: bytes, key: bytes, path: str, counter: int, body: Buffer) -> str:
-    """The Authorization header of one request of a session."""
-    proof = mac(key, "request", path.encode(), counter.to_bytes(8, "big"), body)
-    return f"{SCHEME}{session_id.hex()}.{counter}.{proof.hex()}"
-
-
-def reply_proof(key: bytes, counter: int, header: Buffer) -> bytes:
-    """The server's signature for the reply to request `counter`. `header` includes its length."""
-    return mac(key, "reply", counter.to_bytes(8, "big"), header)
+def _link_proof(session_key: bytes) -> bytes:
+    return mac(session_key, "request", LINK_PATH.encode(), bytes(8), b"")
 
 
 class PeerSession(msgspec.Struct):
@@ -189,25 +153,8 @@ class PeerSession(msgspec.Struct):
     id: bytes
     key: bytes
     client: Identity
-    window: ReplayWindow = msgspec.field(default_factory=ReplayWindow)
     secret: bytes = b""
     """The secret that the client has proven."""
-
-    def verify(self, path: str, counter: int, proof: bytes, body: Buffer) -> None:
-        """Raise AuthenticationError unless the signature is valid and the counter is unused."""
-        expected = mac(self.key, "request", path.encode(), counter.to_bytes(8, "big"), body)
-        if not hmac.compare_digest(expected, proof):
-            raise AuthenticationError(f"{self.client}: a request whose signature is wrong")
-        if not self.window.accept(counter):
-            raise AuthenticationError(f"{self.client}: request {counter} was sent before")
-
-
-def parse_authorization(text: str) -> tuple[bytes, int, bytes]:
-    """The session id, counter and signature of an Authorization header. Raises AuthenticationError."""
-    found = AUTHORIZATION.fullmatch(text)
-    if found is None:
-        raise AuthenticationError("a request without a valid Authorization header")
-    return bytes.fromhex(found[1]), int(found[2]), bytes.fromhex(found[3])
 
 
 class ServerHandshake:
@@ -270,11 +217,15 @@ class ServerHandshake:
 
     def open(self, authorization: str, now: float) -> PeerSession:
         """Step 3: return the session that this signed request opens. Raises AuthenticationError."""
-        session_id, counter, proof = parse_authorization(authorization)
+        found = AUTHORIZATION.fullmatch(authorization)
+        if found is None:
+            raise AuthenticationError("a request without a valid Authorization header")
+        session_id, proof = map(bytes.fromhex, found.groups())
         deadline, session = self._waiting.get(session_id, (now, None))
         if session is None or now > deadline:
             raise AuthenticationError("a link for a session that does not exist, has a link or has expired")
-        session.verify(LINK_PATH, counter, proof, b"")
+        if not hmac.compare_digest(_link_proof(session.key), proof):
+            raise AuthenticationError(f"{session.client}: a request whose signature is wrong")
         del self._waiting[session_id]
         return session
 
@@ -364,8 +315,11 @@ class ClientHandshake:
         transcript = Transcript(self._identity, found, self._nonce, nonce)
         return transcript, cbor2.dumps([nonce, transcript.client_proof(self._secret)])
 
-    def accepted(self, transcript: Transcript, body: bytes) -> Signer:
-        """Read the response to step 2; return the signer. Raises AuthenticationError, ProtocolError."""
+    def accepted(self, transcript: Transcript, body: bytes) -> str:
+        """Read the response to step 2; return the Authorization header of step 3.
+
+        Raises AuthenticationError, ProtocolError.
+        """
         match decode_value(body):
             case [bytes(session_id), bytes(proof)] if len(session_id) == SESSION_ID_SIZE:
                 pass
@@ -375,30 +329,7 @@ class ClientHandshake:
             raise AuthenticationError(
                 f"{transcript.server} does not hold this cluster's secret. {SAME_SECRET}"
             )
-        return Signer(session_id, transcript.session_key(self._secret))
-
-
-class Signer:
-    """The client's side of a session: signs each request with the next counter and checks replies."""
-
-    __slots__ = ("_counter", "_key", "_session_id")
-
-    def __init__(self, session_id: bytes, key: bytes) -> None:
-        self._session_id = session_id
-        self._key = key
-        self._counter = 0
-
-    def sign(self, path: str, body: Buffer) -> tuple[int, str]:
-        """The request's counter and its Authorization header."""
-        counter = self._counter
-        self._counter += 1
-        return counter, sign_request(self._session_id, self._key, path, counter, body)
-
-    def check_reply(self, counter: int, header: Buffer, proof: str) -> None:
-        """Raise AuthenticationError unless the reply to request `counter` comes from the server."""
-        expected = reply_proof(self._key, counter, header).hex()
-        if not hmac.compare_digest(expected.encode(), proof.encode("ascii", "replace")):
-            raise AuthenticationError("the reply to a bulk call has a wrong signature")
+        return f"{SCHEME}{session_id.hex()}.0.{_link_proof(transcript.session_key(self._secret)).hex()}"
 
 
 async def read_at_most(chunks: AsyncIterable[bytes], limit: int) -> bytes:

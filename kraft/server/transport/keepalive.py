@@ -52,7 +52,7 @@ class Socket(Protocol):
 
 
 class ControlFrames(Protocol):
-    """The required part of a WebSocket or a `FramedSocket`."""
+    """The required part of a `FramedSocket`."""
 
     async def ping(self) -> None: ...
     async def pong(self) -> None: ...

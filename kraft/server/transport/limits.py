@@ -10,7 +10,7 @@ INT_MAX = (1 << 31) - 1
 """The largest request of a client, and the largest record batch, that a configuration can allow."""
 
 WITHOUT_PARTS = 4 + 80 * MIB
-"""The message limit of a peer that supports neither parts nor incarnations."""
+"""The message limit of a peer without an incarnation, such as a controller in a takeover."""
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -32,7 +32,7 @@ class Limits(msgspec.Struct, frozen=True):
     """The size of one part. Other messages may be sent between parts."""
 
     max_frame: int = 16 * MIB
-    """Limit of a frame, WebSocket message or bulk request. Notifications and stream items must fit."""
+    """Limit of a frame. Notifications and stream items must fit."""
 
     outgoing_bytes: int = 64 * MIB
     """Limit of a link's queued bytes. Sending while the queue exceeds it closes the link."""
@@ -42,9 +42,6 @@ class Limits(msgspec.Struct, frozen=True):
 
     calls_per_link: int = 4096
     """Maximum pending calls, streams and channels of a peer on one link. Exceeding it closes the link."""
-
-    bulk_connections: int = 4
-    """HTTP connections that one peer opens to another for bulk calls, beside the link."""
 
     handshake_bytes: int = 1024
     """Limit of a handshake body. Nothing else is read from an unauthenticated peer."""
@@ -71,7 +68,7 @@ class Limits(msgspec.Struct, frozen=True):
     """Silence after which a link is closed. Any received byte ends the silence, even within a message."""
 
     def whole_for(self, incarnation: str) -> int:
-        """`whole` for a peer. An empty incarnation means a release that does not support parts."""
+        """`whole` for a peer. A peer without an incarnation gets no parts."""
         return self.whole if incarnation else WITHOUT_PARTS
 
     def frame_for(self, incarnation: str) -> int:

@@ -4,8 +4,7 @@
     header  = [kind, id, name or status, value]
 
 The header holds the values that nodes act on. The payload holds record batches, which travel undecoded. A
-message is the body of one frame (see `frames`), of one binary WebSocket message, or of one HTTP response to a
-bulk call.
+message is the body of one frame (see `frames`).
 
     kind     id       name or status   value                 from
     CALL     call     method           argument              client

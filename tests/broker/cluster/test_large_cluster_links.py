@@ -107,7 +107,7 @@ async def test_a_link_rests_on_both_ends_once_the_cluster_is_large(
     assert (1 - 0.95**2) ** probes < 1e-3, "a packet loss of 5 % rarely breaks the link"
 
 
-async def test_a_link_to_an_earlier_release_does_not_rest(
+async def test_a_link_to_a_system_without_probes_does_not_rest(
     cluster: Cluster, closed_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delitem(server_module._OFFERS, handshake.REST_HEADER, raising=False)

@@ -16,10 +16,8 @@ from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.replication.fetch_server import FetchServer
 from kraft.server.broker.replication.fetch_streams import FetchSettings
 from kraft.server.broker.replication.fetcher_manager import CHECKSUMS, ReplicaFetcherManager
-from kraft.server.transport.before_0_5 import (
-    fetch_from_wire,
-    fetch_reply_to_wire,
-)
+from kraft.server.stepping.fair_shares import WorkClass
+from kraft.server.stepping.pace import apply_in_turns
 from tests.replication.conftest import WALL_MS, Bench, Broker
 
 LEADER, FOLLOWER = 1, 2
@@ -32,14 +30,9 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     server: Any = FetchServer(bench.brokers[LEADER].replicas, clock, 1, failures.append, lambda _: None)
 
     async def call(method: str, value: object, **_: object) -> SimpleNamespace:
-        value = cbor2.loads(cbor2.dumps(value))
-        if method == CHECKSUMS:
-            result = await server.checksums(None, value)
-            return SimpleNamespace(value=cbor2.loads(cbor2.dumps(result.value)))
-        before_fetch()
-        served = bench.serve(LEADER, fetch_from_wire(value))
-        assert served.reply is not None
-        return SimpleNamespace(value=fetch_reply_to_wire(served.reply), payload=served.content)
+        assert method == CHECKSUMS
+        result = await server.checksums(None, cbor2.loads(cbor2.dumps(value)))
+        return SimpleNamespace(value=cbor2.loads(cbor2.dumps(result.value)))
 
     peer: Any = SimpleNamespace(call=call)
     controller = ControllerClient({}, clock.monotonic)
@@ -49,7 +42,14 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
         controller, lambda _: peer, clock, FetchSettings(), failures.append, disks
     )
     bench.lose_connection(FOLLOWER, LEADER)
-    await manager._call(bench.brokers[FOLLOWER].replicas.fetchers[LEADER], peer)
+    fetcher, request = bench.brokers[FOLLOWER].replicas.fetchers[LEADER], bench.next_fetch(FOLLOWER, LEADER)
+    if fetcher.uncompared:
+        request = await manager._compared(fetcher, peer, request)
+    before_fetch()
+    served = bench.serve(LEADER, request)
+    assert served.reply is not None
+    steps = fetcher.apply_steps(served.reply, memoryview(served.content), bench.now)
+    await apply_in_turns(steps, clock, WorkClass.REPLICATION)
     assert not failures
 
 

@@ -4,29 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import AsyncIterator
 
 import pytest
 
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.replication.fetch_server import FetchServer
-from kraft.server.transport.before_0_5 import (
-    fetch_to_wire,
-)
-from kraft.server.transport.handshake import Identity, PeerSession
-from kraft.server.transport.messages import CallResult
-from kraft.server.transport.server.link import Link
+from kraft.server.broker.replication.fetch_streams import STREAM
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
-from logstore.log import Log, LogSlice
+from logstore.log import Log
 from metadata.image import PartitionImage
-from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch
+from replication.fetches.fetch_messages import FetchFrom, FetchMode, StreamFetch, decode_reply, encode_fetch
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.transport.conftest import CLIENT_ID, SERVER_ID, Loopback
+from tests.waiting import until
 
-LEADER, FOLLOWER = 1, 2
+LEADER, FOLLOWER = SERVER_ID, CLIENT_ID
 KEY = (bytes(16), 0)
 NOW_MS = 1_700_000_000_000
 RECORDS = 8
@@ -47,7 +46,8 @@ class Leading:
         self.append(RECORDS)
         self.failures: list[BaseException] = []
         self.server = FetchServer(self, SystemClock(), 1, self.failures.append, lambda _: None)  # type: ignore[arg-type]
-        self.link = Link(PeerSession(bytes(16), b"", Identity(FOLLOWER, "a-cluster", "broker")), lambda: None)
+        self.loopback = Loopback()
+        self.replies: asyncio.Queue[memoryview | Exception] = asyncio.Queue()
 
     def append(self, count: int) -> None:
         for number in range(count):
@@ -59,50 +59,58 @@ class Leading:
 
     up_to_date = by_key
 
-    def fetch(self, offset: int) -> CallResult | asyncio.Future[CallResult]:
-        asked = FetchFrom(*KEY, 0, offset, 0, 0)
-        request = ReplicaFetch(FOLLOWER, 0, 0, 1, 60_000, 1 << 20, [asked], [])
-        return self.server.calls.fetch(self.link, fetch_to_wire(request))
+    async def fetch(self, offset: int) -> None:
+        """Open the follower's stream, and ask for all records from `offset` on."""
+        server = self.loopback.server()
+        self.server.register(server.handlers)
+        peer = await self.loopback.connect(await server.start("127.0.0.1", 0))
+        asked = FetchFrom(*KEY, 0, offset, 0, 0, FetchMode.START)
+        request = StreamFetch(FOLLOWER, 0, 0, 1, 60_000, 1 << 20, [asked], [], (), 1 << 20)
+        peer.open_channel(STREAM, self.replies.put_nowait, self.replies.put_nowait).send(
+            encode_fetch(request)
+        )
+        await until(lambda: FOLLOWER in self.server.fetched_at)
+
+    async def outcome(self) -> memoryview | Exception:
+        """The next records, or the stream's failure."""
+        async with asyncio.timeout(self.loopback.timeout):
+            while not isinstance(reply := await self.replies.get(), Exception):
+                if records := decode_reply(reply)[1]:
+                    return records
+        return reply
 
 
-async def test_a_leader_that_can_not_read_its_log_says_so_and_fails() -> None:
-    """Otherwise replication from this broker would stall for as long as it leads."""
-    leading = Leading()
-    leading.storage.fail_reads(RECORDS)
-    with pytest.raises(StorageError):
-        leading.fetch(0)
+@pytest.fixture
+async def leading() -> AsyncIterator[Leading]:
+    made = Leading()
+    yield made
+    await made.loopback.close()
+
+
+async def check_failed(leading: Leading) -> None:
+    error = await leading.outcome()
+    assert isinstance(error, KafkaError)
+    assert error.code is ErrorCode.KAFKA_STORAGE_ERROR
     assert [type(failure) for failure in leading.failures] == [StorageError]
 
 
-async def test_a_leader_fails_if_its_disk_fails_while_a_follower_waits() -> None:
-    leading = Leading()
-    waiting = leading.fetch(RECORDS)
-    assert isinstance(waiting, asyncio.Future)
+async def test_a_leader_that_can_not_read_its_log_says_so_and_fails(leading: Leading) -> None:
+    """Otherwise replication from this broker would stall for as long as it leads."""
+    leading.storage.fail_reads(RECORDS)
+    await leading.fetch(0)
+    await check_failed(leading)
+
+
+async def test_a_leader_fails_if_its_disk_fails_while_a_follower_waits(leading: Leading) -> None:
+    await leading.fetch(RECORDS)
     leading.append(RECORDS)
     leading.storage.fail_reads(RECORDS)
-    with pytest.raises(StorageError):
-        await waiting
-    assert [type(failure) for failure in leading.failures] == [StorageError]
+    await check_failed(leading)
 
 
-async def test_records_are_sent_at_once_or_when_they_arrive() -> None:
-    leading = Leading()
-    immediate = leading.fetch(0)
-    assert isinstance(immediate, CallResult)
-    waiting = leading.fetch(RECORDS)
-    assert isinstance(waiting, asyncio.Future)
-    leading.append(1)
-    for reply in (immediate, await waiting):
-        assert sum(records.size for records in reply.payload if isinstance(records, LogSlice)) > 0
+@pytest.mark.parametrize("later", [0, 1])
+async def test_records_are_sent_at_once_or_when_they_arrive(leading: Leading, later: int) -> None:
+    await leading.fetch(RECORDS if later else 0)
+    leading.append(later)
+    assert isinstance(await leading.outcome(), memoryview)
     assert leading.failures == []
-
-
-async def test_a_nudge_that_overtakes_its_fetch_ends_the_wait() -> None:
-    """A bulk fetch travels on another connection than the nudge."""
-    leading = Leading()
-    leading.server.calls.nudge(leading.link, 1)
-    assert isinstance(leading.fetch(RECORDS), CallResult)
-    leading.server.calls.nudge(leading.link, 7)
-    waiting = leading.fetch(RECORDS)
-    assert isinstance(waiting, asyncio.Future), "the nudge was for another fetch"
-    waiting.cancel()

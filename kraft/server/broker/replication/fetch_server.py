@@ -14,7 +14,6 @@ from kraft.server.broker.replication.fetcher_manager import CHECKSUMS
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import when_at_hand
 from kraft.server.stepping.pace import in_turns
-from kraft.server.transport.before_0_5 import FETCH, NUDGE, FetchCallServer
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.channel import ServedChannel
 from kraft.server.transport.server.handlers import Handlers
@@ -59,15 +58,12 @@ class FetchServer(Part):
         """Called with True before a follower's first fetch on a link, and with False when the link closes."""
         self._sessions = ReplicaSessions(first_session_id)
         self._on_storage_failure = on_storage_failure
-        self.calls = FetchCallServer(self._sessions, replicas, clock, self._note_fetch, on_storage_failure)
 
     def register(self, handlers: Handlers) -> None:
         """See `Part`."""
-        handlers.handle(FETCH, self.calls.fetch)
         handlers.handle(CHECKSUMS, self.checksums)
         handlers.handle(EPOCHS, self.epochs)
         handlers.handle_channel(STREAM, self.stream)
-        handlers.handle_notify(NUDGE, self.calls.nudge)
 
     def stream(self, channel: ServedChannel) -> StreamSender:
         """Handle `STREAM`."""
@@ -76,9 +72,6 @@ class FetchServer(Part):
 
     def _admit(self, link: Link, now: float) -> None:
         self._check_registered(link)
-        self._note_fetch(link, now)
-
-    def _note_fetch(self, link: Link, now: float) -> None:
         follower = link.peer_id
         self.fetched_at[follower] = now
         if self._links.get(follower) is not link:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -19,16 +18,14 @@ from kraft.server.broker.replication.fetch_streams import FetchSettings, StreamR
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.loading import loaded
 from kraft.server.stepping.pace import in_turns
-from kraft.server.transport.before_0_5 import CallFetcher
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError, PeerTimeout
 from logstore.disk.storage import StorageError
 from logstore.log import EpochEnd
-from replication.fetches.fetch_messages import ReplicaFetch, StreamFetch, decode_as
+from replication.fetches.fetch_messages import StreamFetch, decode_as
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.fetches.streams import RESTING_WAIT
 from replication.reused_epochs import (
-    NO_CHECKSUM,
     batch_to_compare,
     load_for_comparison,
     truncate_if_different,
@@ -44,8 +41,6 @@ _LINK_WAIT = 1.0
 """Seconds after which a fetcher without a link looks again. Its leader may have registered anew."""
 
 _LOST_SESSION = (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, ErrorCode.INVALID_FETCH_SESSION_EPOCH)
-
-_Fetch = TypeVar("_Fetch", bound=ReplicaFetch)
 
 
 class ReplicaFetcherManager(Part):
@@ -69,7 +64,6 @@ class ReplicaFetcherManager(Part):
         self._settings = settings
         self._on_storage_failure = on_storage_failure
         self._wakes: dict[int, asyncio.Event] = {}
-        self._calls = CallFetcher(clock)
         self._group: asyncio.TaskGroup | None = None
         self._events = Events("fetcher")
 
@@ -87,7 +81,6 @@ class ReplicaFetcherManager(Part):
             wake = self._wakes[fetcher.leader_id] = asyncio.Event()
             self._group.create_task(self._follow(fetcher, wake))
         wake.set()
-        self._calls.nudge(fetcher.leader_id)
 
     async def _follow(self, fetcher: ReplicaFetcher, wake: asyncio.Event) -> None:
         """Fetch from one leader for ever. After any failure, start a new session."""
@@ -102,10 +95,7 @@ class ReplicaFetcherManager(Part):
                 await (asyncio.sleep(0.02) if peer is None else peer.wait_connected(_LINK_WAIT))
                 continue
             try:
-                if peer.has_channels:
-                    await self._stream(fetcher, peer, wake)
-                else:
-                    await self._call(fetcher, peer)
+                await self._stream(fetcher, peer, wake)
             except PeerError as error:
                 self._events.info("fetch.failed", leader=leader_id, reason=str(error))
                 if isinstance(error, PeerTimeout):
@@ -143,21 +133,7 @@ class ReplicaFetcherManager(Part):
         )
         await receiver.run(peer, settings)
 
-    async def _call(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
-        """Fetch once from a leader that knows no streams; see `before_0_5`."""
-        settings, now = self._settings, self._clock.monotonic()
-        max_bytes = min(settings.max_bytes, settings.partition_bytes)  # the leader knows only one limit
-        request = fetcher.next_request(
-            self._controller.broker_epoch, now, round(settings.wait * 1000), max_bytes
-        )
-        if fetcher.uncompared:  # only logs of an earlier process
-            request = await self._compared(fetcher, peer, request)
-        await self._calls.exchange(fetcher, peer, request, settings.wait + settings.timeout)
-        wait = self._waits.charge(fetcher, max_bytes)
-        if wait is not None:
-            await wait
-
-    async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: _Fetch) -> _Fetch:
+    async def _compared(self, fetcher: ReplicaFetcher, peer: Peer, request: StreamFetch) -> StreamFetch:
         """Compare the request's uncompared logs. Returns the request without the logs that still differ."""
         await self._compare_logs(fetcher, peer)
         request = fetcher.without_uncompared(request, self._clock.monotonic())
@@ -166,13 +142,8 @@ class ReplicaFetcherManager(Part):
     async def _compare_logs(self, fetcher: ReplicaFetcher, peer: Peer) -> None:
         """Compare the logs of an earlier process with the leader's, and truncate logs that differ."""
         asked = [(replica, batch_to_compare(replica)) for replica in fetcher.uncompared]
-        try:
-            reply = await peer.call(CHECKSUMS, [batch for _, batch in asked], timeout=self._settings.timeout)
-            checksums = decode_as(reply.value, list[int | EpochEnd])
-        except KafkaError as error:
-            if error.code is not ErrorCode.UNSUPPORTED_VERSION:
-                raise
-            checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
+        reply = await peer.call(CHECKSUMS, [batch for _, batch in asked], timeout=self._settings.timeout)
+        checksums = decode_as(reply.value, list[int | EpochEnd])
         async for (replica, batch), checksum in in_turns(
             zip(asked, checksums, strict=True), self._clock, WorkClass.REPLICATION
         ):

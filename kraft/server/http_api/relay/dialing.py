@@ -43,7 +43,7 @@ class Relay:
             raise ConnectionRefusedError(f"{MAX_TO_ONE_BROKER} connections to broker {broker_id} are open")
         if broker_id == self._broker.context.node_id:
             join(connection, accept(self._broker, self._callers, caller), (caller.host, 0))
-        elif (peer := self._broker.broker_links.peer(broker_id)) is not None and peer.has_channels:
+        elif (peer := self._broker.broker_links.peer(broker_id)) is not None and peer.connected:
             _connect(connection, peer, caller)
         else:
             raise ConnectionRefusedError(f"no link to broker {broker_id}")

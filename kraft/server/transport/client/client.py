@@ -18,7 +18,7 @@ from kraft.process.events import Events
 from kraft.process.name_lookups import CACHE_SECONDS
 from kraft.server.backoff import Backoff
 from kraft.server.system.sending import CAN_PROBE
-from kraft.server.transport import before_0_5, handshake
+from kraft.server.transport import handshake, releases
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connection import PeerConnection
@@ -33,7 +33,7 @@ from kraft.server.transport.errors import (
     PeerUnavailable,
     ProtocolError,
 )
-from kraft.server.transport.handshake import ClientHandshake, Identity, Signer, Transcript
+from kraft.server.transport.handshake import ClientHandshake, Identity, Transcript
 from kraft.server.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.server.transport.messages import CallReply
 from kraft.server.transport.security import (
@@ -209,13 +209,8 @@ class Peer:
         return isinstance(self._state, Up) and self._state.connection.is_resting
 
     @property
-    def has_channels(self) -> bool:
-        """Whether there is a link now, and the peer knows `open_channel`."""
-        return isinstance(self._state, Up) and self._state.connection.has_channels
-
-    @property
     def version(self) -> str | None:
-        """The peer's version of kraft-node; None without a link, or if the peer states no version."""
+        """The peer's version of kraft-node; None without a link."""
         return self._version if self.connected else None
 
     @property
@@ -316,18 +311,15 @@ class Peer:
             self._first_dial.end()
             self._first_dial = None
 
-    async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> CallReply:
+    async def call(self, method: str, value: Any, *, timeout: float) -> CallReply:
         """Call a method, and wait up to `timeout` seconds for the reply.
 
         Raises PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the
-        handler. `bulk` is for old peers; see `before_0_5`.
+        handler.
         """
         if self._first_dial is not None:
             timeout -= await self._await_first_dial(self._first_dial, timeout)
-        connection = self._connection()
-        if bulk:
-            return await before_0_5.bulk_call(connection, method, value, timeout)
-        return await connection.call(method, value, timeout)
+        return await self._connection().call(method, value, timeout)
 
     async def _await_first_dial(self, dial: FirstDial, timeout: float) -> float:
         """Returns the seconds that it has waited. Raises PeerUnavailable after `timeout` seconds."""
@@ -479,20 +471,17 @@ class Peer:
 
     async def _dial_with(self, tls: LinkTls | None) -> PeerConnection:
         url = self._url("http" if tls is None else "https")
-        limits = self._options.limits
         connector = AbortableConnector(
             tls,
             to_itself=self.is_own_node,
             connected=self._dial_timeout.progressed,
-            limit=limits.bulk_connections + 1,
             resolver=SharedLookupResolver(),
-            ttl_dns_cache=None,  # bulk calls must reach the same process as the link
+            ttl_dns_cache=None,  # all steps of the handshake must reach the same process
         )
         http = aiohttp.ClientSession(
             connector=connector,
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(total=None),
-            read_bufsize=before_0_5.READ_BUFFER,
             auto_decompress=False,
         )
         try:
@@ -535,17 +524,16 @@ class Peer:
         """Perform the handshake. Raises AuthenticationError, which names the mismatch."""
         first, *others = self._options.security.secrets(self._secret)
         try:
-            transcript, signer, offers = await self._prove(http, connector, url, first)
+            transcript, authorization, offers = await self._prove(http, connector, url, first)
         except _WrongSecretError:
             if not others:
                 raise
-            transcript, signer, offers = await self._prove(http, connector, url, others[0])
+            transcript, authorization, offers = await self._prove(http, connector, url, others[0])
         if connector.latest is not None and (certificate := certificate_of(connector.latest)):
             self._options.security.dialled(certificate)
-        is_framed = offers.get(handshake.FRAMES_HEADER) == handshake.FRAMES_VERSION
-        _, authorization = signer.sign(handshake.LINK_PATH, b"")
+        releases.check_server(transcript.server, offers.get(handshake.RELEASE_HEADER))
         limits = self._options.limits
-        query = {handshake.FRAMES_QUERY: handshake.FRAMES_VERSION} if is_framed else {}
+        query = {handshake.FRAMES_QUERY: handshake.FRAMES_VERSION}
         try:
             socket = await http.ws_connect(
                 url.with_path(handshake.LINK_PATH).with_query(query),
@@ -558,24 +546,23 @@ class Peer:
                 raise
             reason = f"{url.authority} rejected node {self._self_id}. Its log has the reason in peer.refused."
             raise NotPermittedError(reason) from None
-        kind = PeerConnection if is_framed else before_0_5.WebSocketConnection
-        connection = kind(socket, http, connector, signer, url, limits, transcript.server)
-        connection.may_rest = CAN_PROBE and is_framed and handshake.REST_HEADER in offers
+        connection = PeerConnection(socket, http, connector, url, limits, transcript.server)
+        connection.may_rest = CAN_PROBE and handshake.REST_HEADER in offers
         return connection
 
     async def _prove(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, secret: bytes
-    ) -> tuple[Transcript, Signer, Mapping[str, str]]:
-        """Steps 1 and 2 of the handshake. The last result has the server's offers."""
+    ) -> tuple[Transcript, str, Mapping[str, str]]:
+        """Steps 1 and 2 of the handshake. Returns the Authorization of step 3, and the server's offers."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
         steps = ClientHandshake(identity, secret, self._peer_id, peer_incarnation=self._incarnation)
         challenge, _ = await self._post(http, connector, url.with_path(handshake.HELLO_PATH), steps.hello())
         transcript, proof = steps.challenged(challenge)
         accepted, offers = await self._post(http, connector, url.with_path(handshake.PROOF_PATH), proof)
-        signer = steps.accepted(transcript, accepted)
+        authorization = steps.accepted(transcript, accepted)
         self._version = offers.get(handshake.RELEASE_HEADER)
-        return transcript, signer, offers
+        return transcript, authorization, offers
 
     async def _post(
         self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL, body: bytes

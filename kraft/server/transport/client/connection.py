@@ -20,11 +20,10 @@ from kraft.server.transport.client.channel import Channel
 from kraft.server.transport.client.connector import AbortableConnector
 from kraft.server.transport.errors import PeerError, PeerTimeout, PeerUnavailable, ProtocolError
 from kraft.server.transport.frames import FramedSocket
-from kraft.server.transport.handshake import Identity, Signer
-from kraft.server.transport.keepalive import CLIENT_PROBES_AFTER, REST, ControlFrames, Keepalive
+from kraft.server.transport.handshake import Identity
+from kraft.server.transport.keepalive import CLIENT_PROBES_AFTER, REST, Keepalive
 from kraft.server.transport.limits import Limits
 from kraft.server.transport.messages import CHANNEL_PREFIX_SIZE, CallReply, Kind, LinkMessage
-from kraft.server.transport.outbox import Outbox
 from kraft.server.transport.parts import Parts, PartsSender, Reassembly
 
 GRACE = 0.2
@@ -88,8 +87,6 @@ def kafka_error(code: Any, message: Any) -> KafkaError:
 class PeerConnection:
     """A link's pending calls, streams and channels. The frames bypass `socket`, which is only closed."""
 
-    has_channels = True
-    """Whether the peer knows channels."""
     may_rest = False
     """Whether both ends can let the link rest; see `keepalive`."""
 
@@ -98,7 +95,6 @@ class PeerConnection:
         socket: aiohttp.ClientWebSocketResponse,
         http: aiohttp.ClientSession,
         connector: AbortableConnector,
-        signer: Signer,
         url: URL,
         limits: Limits,
         peer: Identity,
@@ -107,36 +103,30 @@ class PeerConnection:
         self._socket = socket
         self.http = http
         self.connector = connector
-        self.signer = signer
         self.url = url
         self.limits = limits
         self._whole = limits.whole_for(peer.incarnation)
         self._loop = asyncio.get_running_loop()
         self.lost: asyncio.Future[PeerError] = self._loop.create_future()
-        self._outbox, self._control_frames = self._open_outbox()
+        assert connector.latest is not None, "the upgrade was the latest request"
+        max_frame = limits.frame_for(peer.incarnation)
+        self._frames = FramedSocket(connector.latest, max_frame, limits.outgoing_bytes, self._overflowed)
+        self._frames.start(self._received, sends_first=True)
         self._next_id = 0
         self._calls: dict[int, asyncio.Future[CallReply]] = {}
         self._streams: dict[int, IncomingStream] = {}
         self._channels: dict[int, Channel] = {}
         self._reassembly = Reassembly(limits)
-        self._parts = PartsSender(self._outbox, self._incomplete)
+        self._parts = PartsSender(self._frames, self._incomplete)
         self._keepalive: Keepalive | None = None
         self.is_resting = False
-
-    def _open_outbox(self) -> tuple[Outbox, ControlFrames]:
-        transport, limits = self.connector.latest, self.limits
-        assert transport is not None, "the upgrade was the latest request"
-        max_frame = limits.frame_for(self.peer.incarnation)
-        self._frames = FramedSocket(transport, max_frame, limits.outgoing_bytes, self._overflowed)
-        self._frames.start(self._received, sends_first=True)
-        return self._frames, self._frames
 
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
         keepalive = self._keepalive = Keepalive(
             lambda: self._socket.get_extra_info("socket"),
-            self._control_frames,
+            self._frames,
             self._fell_silent,
             self.limits.dead_after,
         )
@@ -209,7 +199,7 @@ class PeerConnection:
 
     def _fail(self, reason: str) -> None:
         self.drop(PeerUnavailable(reason))
-        self._outbox.close()
+        self._frames.close()
         self._parts.close()
         calls, self._calls = self._calls, {}
         for future in calls.values():
@@ -272,13 +262,13 @@ class PeerConnection:
             self._replied(message)
 
     def _post(self, kind: int, id_: int, name: str | int, value: Any = None) -> bool:
-        return self._outbox.post(messages.encode(kind, id_, name, value, limits=self.limits))
+        return self._frames.post(messages.encode(kind, id_, name, value, limits=self.limits))
 
     def notify(self, method: str, value: Any) -> bool:
         """Send and forget; False if the link is lost before or by this send. Raises TooLargeError."""
         data = messages.encode(Kind.NOTIFY, 0, method, value, limits=self.limits)
         messages.check_frame_size(method, data, self.limits)
-        return self._outbox.post(data)
+        return self._frames.post(data)
 
     async def call(self, method: str, value: Any, timeout: float) -> CallReply:
         """Make a call over the link. Raises PeerUnavailable, PeerTimeout, KafkaError."""
@@ -287,7 +277,7 @@ class PeerConnection:
         data = messages.encode(Kind.CALL, id_, method, value, limits=self.limits)
         if len(data) > self._whole:
             self._parts.post(Parts(id_, data, (), self.limits))
-        elif not self._outbox.post(data):
+        elif not self._frames.post(data):
             raise PeerUnavailable(f"{self.url.authority}: the link is lost")
         future: asyncio.Future[CallReply] = self._loop.create_future()
         self._calls[id_] = future
@@ -352,7 +342,6 @@ class PeerConnection:
         self, method: str, received: Callable[[memoryview], None], failed: Callable[[Exception], None]
     ) -> Channel:
         """See `Peer.open_channel`."""
-        assert self.has_channels, "the peer would close the link"
         id_ = self._next_id
         self._next_id += 1
         if not self._post(Kind.OPEN, id_, method):
@@ -364,7 +353,7 @@ class PeerConnection:
 
         has_progressed = functools.partial(self._reassembly.has_progressed, id_)
         channel = self._channels[id_] = Channel(
-            messages.channel_prefix(id_), self._outbox, self.limits, received, failed, close, has_progressed
+            messages.channel_prefix(id_), self._frames, self.limits, received, failed, close, has_progressed
         )
         return channel
 

@@ -14,7 +14,7 @@ _LOG = BugLog(Events("transport"))
 
 
 class Link:
-    """The server side of an authenticated connection. The session's bulk calls also belong to this link.
+    """The server side of an authenticated connection.
 
     The link closes on `close`, or when the peer disconnects, dies, is silent for `Limits.dead_after`,
     violates the protocol or stops reading.
@@ -49,7 +49,7 @@ class Link:
 
     @property
     def session(self) -> PeerSession:
-        """The session that authenticates this link's requests."""
+        """The session that has authenticated this link."""
         return self._session
 
     @property

@@ -20,7 +20,7 @@ from kraft.process.line_budget import LineBudget
 from kraft.server.binding import bind_host, start_listening
 from kraft.server.system import open_files
 from kraft.server.system.sending import CAN_PROBE
-from kraft.server.transport import before_0_5, handshake
+from kraft.server.transport import handshake, releases
 from kraft.server.transport.bug_log import BugLog
 from kraft.server.transport.errors import AuthenticationError, ProtocolError
 from kraft.server.transport.frames import FramedSocket
@@ -105,7 +105,6 @@ class NodeServer:
         if self._link_tls is not None:
             self._most_anonymous = min(self._most_anonymous, limits.tls_connections)
         self._links: dict[bytes, Link] = {}
-        self._bulk_links: dict[bytes, Link] = {}
         self._keepalives: dict[Link, Keepalive] = {}
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_bug or BugLog(self._events))
@@ -118,8 +117,6 @@ class NodeServer:
         self.routes.add("POST", handshake.HELLO_PATH, self._hello, NODES)
         self.routes.add("POST", handshake.PROOF_PATH, self._proof, NODES)
         self.routes.add("GET", handshake.LINK_PATH, self._link, NODES)
-        bulk = before_0_5.BulkServer(self._bulk_links, self.handlers, self._body, self._events)
-        self.routes.add("POST", handshake.RPC_PATH + "{method}", bulk.handle, NODES)
 
     @property
     def links(self) -> tuple[Link, ...]:
@@ -223,6 +220,8 @@ class NodeServer:
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
+        accepts_frames = request.query.get(handshake.FRAMES_QUERY) == handshake.FRAMES_VERSION
+        releases.check_client(session.client, accepts_frames=accepts_frames)
         has_all_handlers = self._admit is None or self._admit(request, session.secret)
         handlers = self.handlers if has_all_handlers else self._controller_handlers
         trust(request)
@@ -237,17 +236,13 @@ class NodeServer:
                 request.transport.abort()
 
         await socket.prepare(request)
-        link = Link(session, abort)
-        frames = None
-        if request.query.get(handshake.FRAMES_QUERY) == handshake.FRAMES_VERSION and request.transport:
-            frames = FramedSocket(request.transport, max_frame, max_queued, abort)
-        outbox = frames or before_0_5.SendQueue(socket.send_bytes, max_queued, abort)
-        self._links[session.id] = link
-        if has_all_handlers:
-            self._bulk_links[session.id] = link
+        if request.transport is None:
+            return socket  # the client has gone meanwhile
+        link = self._links[session.id] = Link(session, abort)
+        frames = FramedSocket(request.transport, max_frame, max_queued, abort)
         keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
-            frames or socket,
+            frames,
             abort,
             self._limits.dead_after,
         )
@@ -255,12 +250,8 @@ class NodeServer:
         try:
             if self._on_link is not None:
                 self._on_link(link)
-            dispatcher = LinkDispatcher(link, handlers, outbox)
-            if frames is None:
-                await before_0_5.serve_websocket(socket, dispatcher)
-            else:
-                frames.start(dispatcher.received, sends_first=False)
-                await frames.ended()
+            frames.start(LinkDispatcher(link, handlers, frames).received, sends_first=False)
+            await frames.ended()
         except ProtocolError as error:
             self.failures.add(error, request.remote)
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over one link
@@ -268,8 +259,7 @@ class NodeServer:
         finally:
             self._keepalives.pop(link).stop()
             del self._links[session.id]
-            self._bulk_links.pop(session.id, None)
-            outbox.close()
+            frames.close()
             abort()  # a plain close would hang on a peer that does not read
             await link.ended(self.handlers.on_bug)
         return socket

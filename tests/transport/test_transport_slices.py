@@ -1,4 +1,4 @@
-"""Bulk replies: file ranges, memory, and missing bytes."""
+"""The payloads of replies: file ranges, memory, and missing bytes."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from aiohttp import web
 
-from kraft.server.transport import CallResult, Limits, PeerOptions, PeerUnavailable, ProtocolError
+from kraft.server.transport import CallResult, PeerUnavailable
 from logstore.disk.storage import File, LocalStorage
 
 DATA = bytes(range(256)) * 20_000
@@ -47,10 +46,9 @@ def memory_file(directory: Path) -> Any:
     return MemoryFile()
 
 
-@pytest.mark.parametrize("bulk", [False, True], ids=["link", "bulk"])
 @pytest.mark.parametrize("make", [real_file, memory_file])
 async def test_slices_of_files_and_memory_arrive_in_order(
-    loopback: Any, tmp_path: Path, make: Callable[[Path], Any], bulk: bool
+    loopback: Any, tmp_path: Path, make: Callable[[Path], Any]
 ) -> None:
     file, server = make(tmp_path), loopback.server()
     parts = [
@@ -62,7 +60,7 @@ async def test_slices_of_files_and_memory_arrive_in_order(
     ]
     server.handlers.handle("fetch", lambda link, value: CallResult({"epoch": 4}, parts))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    reply = await peer.call("fetch", None, timeout=10, bulk=bulk)
+    reply = await peer.call("fetch", None, timeout=10)
     assert reply.value == {"epoch": 4}
     expected = DATA[100:3_000_100] + b"between" + DATA[5:6] + DATA[7:70_007]
     assert bytes(reply.payload) == expected
@@ -78,64 +76,22 @@ def test_both_event_loops_send_files_and_memory(loopback_class: Any, tmp_path: P
         server = loopback.server()
         server.handlers.handle("fetch", lambda link, value: CallResult(None, parts))
         peer = await loopback.connect(await server.start("127.0.0.1", 0))
-        for bulk in (False, True):
-            reply = await peer.call("fetch", None, timeout=10, bulk=bulk)
-            assert bytes(reply.payload) == DATA[3:2_000_003] + b"between" + DATA[9:100_009]
+        reply = await peer.call("fetch", None, timeout=10)
+        assert bytes(reply.payload) == DATA[3:2_000_003] + b"between" + DATA[9:100_009]
         await loopback.close()
 
     run = asyncio.run if name == "asyncio" else pytest.importorskip("uvloop").run
     run(fetch())
 
 
-async def test_bulk_calls_run_side_by_side_and_their_connections_are_used_again(
-    loopback: Any, tmp_path: Path
-) -> None:
-    file, server, connections = real_file(tmp_path), loopback.server(), set[object]()
-
-    @server.app.on_response_prepare.append
-    async def note(request: Any, response: Any) -> None:
-        connections.add(request.transport.get_extra_info("peername"))
-
-    server.handlers.handle("fetch", lambda link, size: CallResult(size, [Slice(file, size, size)]))
-    peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    for _ in range(5):
-        sizes = range(1, 2_000_000, 200_001)
-        replies = await asyncio.gather(*(peer.call("fetch", size, timeout=20, bulk=True) for size in sizes))
-        assert [bytes(reply.payload) for reply in replies] == [DATA[size : 2 * size] for size in sizes]
-    assert len(connections) <= Limits().bulk_connections + 1
-
-
 async def test_a_reply_without_payload_is_a_reply(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("fetch", lambda link, value: CallResult(None))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    assert await peer.call("fetch", None, timeout=5, bulk=True) == (None, b"")
+    assert await peer.call("fetch", None, timeout=5) == (None, b"")
 
 
-@pytest.mark.parametrize("make", [real_file, memory_file])
-async def test_a_file_shorter_than_its_slice_fails_the_call_and_nothing_else(
-    loopback: Any, tmp_path: Path, make: Callable[[Path], Any]
-) -> None:
-    file, server = make(tmp_path), loopback.server()
-    server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(file, len(DATA) - 10, 20)]))
-    server.handlers.handle("echo", lambda link, value: CallResult(value))
-    peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    with pytest.raises(PeerUnavailable):
-        await peer.call("fetch", None, timeout=5, bulk=True)
-    assert (await peer.call("echo", 5, timeout=5, bulk=True)).value == 5
-    assert loopback.bugs == []
-
-
-async def test_a_reply_beyond_the_callers_limit_is_refused_before_it_is_read(loopback: Any) -> None:
-    server = loopback.server()
-    server.handlers.handle("fetch", lambda link, value: CallResult(None, [b"x" * 500_000]))
-    small = PeerOptions(limits=Limits(max_header=1000, max_payload=100_000))
-    peer = await loopback.connect(await server.start("127.0.0.1", 0), small)
-    with pytest.raises(ProtocolError, match="exceeds the limit of 101004"):
-        await peer.call("fetch", None, timeout=5, bulk=True)
-
-
-async def test_a_bulk_call_fails_when_its_link_is_lost(loopback: Any) -> None:
+async def test_a_call_fails_when_its_link_is_lost(loopback: Any) -> None:
     server, began = loopback.server(), asyncio.Event()
 
     def never(link: Any, value: Any) -> asyncio.Future[CallResult]:
@@ -144,21 +100,12 @@ async def test_a_bulk_call_fails_when_its_link_is_lost(loopback: Any) -> None:
 
     server.handlers.handle("never", never)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    call = asyncio.create_task(peer.call("never", None, timeout=60, bulk=True))
+    call = asyncio.create_task(peer.call("never", None, timeout=60))
     await loopback.soon(began)
     server.links[0].close()
     with pytest.raises(PeerUnavailable):
         async with asyncio.timeout(loopback.timeout):
             await call
-
-
-async def test_a_bulk_call_that_is_too_large_for_a_request_goes_over_the_link(loopback: Any) -> None:
-    limits = Limits(max_frame=100_000, whole=50_000, part=20_000)
-    server = loopback.server(limits=limits)
-    server.handlers.handle("size", lambda link, value: CallResult(len(value)))
-    peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(limits=limits))
-    for size in (1000, 200_000):
-        assert (await peer.call("size", bytes(size), timeout=loopback.timeout, bulk=True)).value == size
 
 
 class WatchedFile(NamedTuple):
@@ -188,7 +135,7 @@ async def test_a_topic_deleted_during_the_reply_fails_the_call_at_once(loopback:
     server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(deleted, 0, len(DATA))]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(PeerUnavailable):
-        await peer.call("fetch", None, timeout=10, bulk=True)
+        await peer.call("fetch", None, timeout=10)
 
 
 async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
@@ -207,46 +154,21 @@ async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
     cut = interrupted(file, server.links[0].close)
     server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(cut, 0, 1 << 28)]))
     with pytest.raises(PeerUnavailable):
-        await peer.call("fetch", None, timeout=10, bulk=True)
+        await peer.call("fetch", None, timeout=10)
     await loopback.close()
     assert not any(map(asyncio.get_running_loop().remove_writer, descriptors))
 
 
-@pytest.mark.parametrize("bulk", [False, True], ids=["parts", "bulk"])
-async def test_small_slices_share_a_pass_of_the_loop(loopback: Any, tmp_path: Path, bulk: bool) -> None:
+async def test_small_slices_share_a_pass_of_the_loop(loopback: Any, tmp_path: Path) -> None:
     """Each pass takes milliseconds on a busy leader, and producers wait for the whole reply."""
     server, passes, used_in = loopback.server(), 0, set[int]()
     file: Any = WatchedFile(real_file(tmp_path), lambda: used_in.add(passes))
     slices = [Slice(file, start, 6000) for start in range(0, 1_200_000, 6000)]
     server.handlers.handle("fetch", lambda link, value: CallResult(None, slices))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    call = asyncio.create_task(peer.call("fetch", None, timeout=10, bulk=bulk))
+    call = asyncio.create_task(peer.call("fetch", None, timeout=10))
     while not call.done():
         await asyncio.sleep(0)
         passes += 1
     assert bytes(call.result().payload) == DATA[:1_200_000]
     assert len(used_in) < len(slices) / 4
-
-
-async def test_a_call_that_waits_for_its_body_fails_with_the_link(loopback: Any) -> None:
-    server, began, released = loopback.server(), asyncio.Event(), asyncio.Event()
-
-    @server.app.middlewares.append
-    @web.middleware
-    async def stall(request: Any, handler: Any) -> Any:
-        if not request.path.endswith("fetch"):
-            return await handler(request)
-        response = web.StreamResponse(headers={"Content-Length": "2"})
-        await response.prepare(request)
-        await response.write(b"x")
-        began.set()
-        await released.wait()
-        return response
-
-    peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    call = asyncio.create_task(peer.call("fetch", None, timeout=2 * loopback.timeout, bulk=True))
-    await loopback.soon(began)
-    server.links[0].close()
-    with pytest.raises(PeerUnavailable):
-        await asyncio.wait_for(call, loopback.timeout)
-    released.set()
