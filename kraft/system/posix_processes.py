@@ -29,7 +29,7 @@ os.killpg(int(sys.argv[1]), signal.SIGKILL)
 """
 """macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
 _WANTS_RECEIPT = b"r"
-"""A running node before 0.14.0 sends another byte to a child of the upgraded package, and reads nothing."""
+"""The byte that goes with a socket. A child of 0.20.0 sends a receipt only for this byte."""
 
 
 def start_with_pipe(
@@ -88,7 +88,7 @@ def receive_socket(control: socket.socket) -> socket.socket | None:
     descriptors: list[int] = []
     with contextlib.suppress(ConnectionError):
         message, descriptors, _, _ = socket.recv_fds(control, 1, 1)
-        if message == _WANTS_RECEIPT:
+        if message:
             control.sendall(message)
     return socket.socket(fileno=descriptors[0]) if descriptors else None
 

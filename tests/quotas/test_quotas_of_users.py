@@ -7,7 +7,6 @@ import asyncio
 import pytest
 
 import kraft
-from kraft.admin.operations.access import enforcement
 from kraft.testing import Cluster
 from tests.admin.support import CommandRunner
 from tests.waiting import PATIENCE, until
@@ -39,10 +38,3 @@ async def test_a_quota_holds_for_its_user_under_any_client_id(kafka: Cluster) ->
         assert not waiting.done()
         await cli.run("quotas delete --user writer", *admin)
         await waiting
-
-
-def test_brokers_of_earlier_releases_are_named(kafka: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    admin = ("--command-config", kafka.client_file())
-    assert cli("quotas list", *admin).stderr == "no quotas\n"
-    monkeypatch.setattr(enforcement, "_SECURITY_KEY", "key.of.a.later.release")
-    assert "enforces quotas since 0.3.0; older brokers: 1" in cli("quotas list", *admin).stderr

@@ -41,10 +41,7 @@ _NODE: Final = "kraft certificates node broker-1 kafka1.example.com 10.0.0.1"
 _RELOAD: Final = "Copy each file to its machine. Running nodes load a replaced file without a restart."
 _MS: Final = timedelta(milliseconds=1)
 _WAIT: Final = timedelta(days=7)
-_SPREADS: Final = (
-    "The other nodes pick up this step from this node within seconds, and log `rollover.step`. "
-    "Upgrade any node older than 0.6.0, or give it this ca.pem and ca.key."
-)
+_SPREADS: Final = "The other nodes pick up this step from this node within seconds, and log `rollover.step`."
 
 Folder = Annotated[
     Path, typer.Option("--dir", metavar="FOLDER", help="The directory of the certificate authority (CA)")

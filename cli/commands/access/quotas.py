@@ -13,7 +13,6 @@ from cli.frame.options import assignments
 from cli.frame.patterns import for_each
 from cli.terminal.tables import Remark, Table
 from kraft.admin.operations.access import quotas
-from kraft.admin.operations.access.enforcement import brokers_without_enforcement
 from kraft.admin.operations.access.quotas import BYTE_RATES, DEFAULT_NAME, QuotaHolder
 from kraft.admin.operations.units import format_size
 
@@ -41,7 +40,6 @@ async def list_quotas(
     )
     table = Table(("user", "client id", "ip", "quota", "limit"), rows, Remark("no quotas"))
     session.show({"quotas": found}, lambda: [table], (each.entity for each in found))
-    await _warn_if_unenforced(session)
 
 
 @noun.command(
@@ -71,7 +69,6 @@ async def set_quotas(
         f"{verb} {key} of {wanted.entity} to {_limit(key, value)}" for key, value in wanted.limits.items()
     ]
     session.show(wanted, lambda: lines, [wanted.entity])
-    await _warn_if_unenforced(session)
 
 
 @noun.command(
@@ -120,8 +117,3 @@ def _limit(key: str, value: float) -> str:
     if key in BYTE_RATES:
         return f"{format_size(value)}/s"
     return f"{value:g} %" if key.endswith("percentage") else f"{value:g}/s"
-
-
-async def _warn_if_unenforced(session: Invocation) -> None:
-    if old := await brokers_without_enforcement(session.target):
-        session.warn(f"kraft-node enforces quotas since 0.3.0; older brokers: {', '.join(map(str, old))}")

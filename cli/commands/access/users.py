@@ -15,7 +15,6 @@ from cli.frame.patterns import NameKind
 from cli.terminal.streams import Terminal
 from cli.terminal.tables import Remark, Table
 from kraft.admin.operations.access import users
-from kraft.admin.operations.access.enforcement import brokers_without_enforcement
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.name_patterns import is_pattern
 from kraft.admin.operations.target import Target
@@ -62,7 +61,6 @@ async def list_users(session: Invocation) -> None:
     rows = ((each.user, each.mechanism, each.iterations) for each in found)
     table = Table(("user", "mechanism", "iterations"), rows, Remark("no SCRAM users"))
     session.show({"credentials": found}, lambda: [table], dict.fromkeys(each.user for each in found))
-    await _warn_if_unused(session)
 
 
 @noun.command("set", task="set the password of {user!r}", changes=True, examples=[_SET_EXAMPLE])
@@ -92,7 +90,6 @@ async def set_password(
             session.done(line)
     session.show(plan, lambda: [("would " if session.is_preview else "") + line for line in lines], [user])
     session.warn(*(f"the {each.mechanism} password of {user} is unchanged" for each in plan.kept))
-    await _warn_if_unused(session)
 
 
 @noun.command(
@@ -128,8 +125,3 @@ def _read_password(terminal: Terminal, path: Path | None) -> str:
             "Type or pipe the password, or pass --password-file.",
         )
     return password
-
-
-async def _warn_if_unused(session: Invocation) -> None:
-    if old := await brokers_without_enforcement(session.target):
-        session.warn(f"kraft-node has logins since 0.3.0; older brokers: {', '.join(map(str, old))}")

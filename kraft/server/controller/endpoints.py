@@ -258,7 +258,7 @@ class ControllerEndpoints:
 
 
 def _command_id(link: Link, value: Any) -> CommandId | None:
-    """None for a command without a number, such as a heartbeat or any command of an earlier release."""
+    """None for a command without a number, such as a heartbeat."""
     number = value.get(COMMAND_NUMBER) if isinstance(value, dict) else None
     if type(number) is not int or not link.peer_incarnation:
         return None

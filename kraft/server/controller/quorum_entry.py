@@ -60,7 +60,7 @@ class EntrySettings(msgspec.Struct, frozen=True):
 
 
 async def known_quorum(peer: Peer) -> KnownQuorum | None:
-    """Ask a controller; None if it does not reply, or is of an earlier release."""
+    """Ask a controller; None if it does not reply, or refuses."""
     try:
         return from_wire(KnownQuorum, (await peer.call(KNOWN_QUORUM, None, timeout=CALL_TIMEOUT)).value)
     except (PeerError, KafkaError):

@@ -23,10 +23,7 @@ class UpdateFeatures(msgspec.Struct, frozen=True):
 
 
 class FinalizeFeatures(UpdateFeatures, frozen=True):
-    """UpdateFeatures under a name that controllers before 0.4.0 refuse.
-
-    Such a controller would raise `cluster.version` as soon as all brokers support the level.
-    """
+    """UpdateFeatures under the name that brokers send."""
 
 
 class SettleLevel(msgspec.Struct, frozen=True):

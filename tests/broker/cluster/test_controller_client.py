@@ -17,10 +17,8 @@ from metadata.controller.commands.all_commands import (
     BrokerHeartbeatReply,
     CreateTopics,
     CreateTopicsReply,
-    NewTopic,
 )
-from metadata.pieces import VALUES_PER_PIECE
-from metadata.serde import from_wire, to_wire
+from metadata.serde import to_wire
 
 
 @contextlib.asynccontextmanager
@@ -57,21 +55,6 @@ async def test_heartbeats_pass_while_thousands_of_clients_wait_for_the_controlle
         await asyncio.sleep(0)
         assert await channel.call(BrokerHeartbeat(1, 0, 0), 10) == alive
         decided.set()
-
-
-async def test_a_controller_of_an_earlier_release_gets_a_long_command_whole() -> None:
-    received = []
-
-    def create(_link: object, value: object) -> CallResult:
-        received.append(from_wire(CreateTopics, value))
-        return CallResult(to_wire(CreateTopicsReply(())))
-
-    server = NodeServer(2, "cluster", b"secret")
-    server.handlers.handle(COMMAND_PREFIX + "CreateTopics", create)
-    command = CreateTopics((NewTopic("t"),) * VALUES_PER_PIECE)
-    async with channel_to(server) as channel:
-        assert await channel.call(command, 60) == CreateTopicsReply(())
-    assert received == [command]
 
 
 @pytest.mark.parametrize("elected", [2, 3])

@@ -80,14 +80,9 @@ async def backup_status(target: Target) -> BackupStatus:
 
 
 async def checked_status(target: Target, broker_id: int | None = None) -> BackupStatus:
-    """The state of the backup, after a broker has asked the store. A broker of 0.10.0 does not ask."""
+    """The state of the backup, after a broker has asked the store."""
     timeout_ms = min(30_000, max(1, round(target.broker_timeout * 400)))
-    try:
-        return await ask(target, CHECK_BACKUPS, CheckBackups(timeout_ms), broker_id)
-    except OperationError as error:
-        if error.kind is not FailureKind.UNSUPPORTED:
-            raise
-    return await ask(target, DESCRIBE_BACKUPS, Nothing(), broker_id)
+    return await ask(target, CHECK_BACKUPS, CheckBackups(timeout_ms), broker_id)
 
 
 async def require_bucket(target: Target) -> BackupStatus:

@@ -95,14 +95,7 @@ class ControllerClient:
             {} if urgent or isinstance(command, RegisterBroker) else {COMMAND_NUMBER: next(self._numbers)}
         )
         if not urgent and _needs_pieces(command):
-            deadline = self._monotonic() + timeout
-            try:
-                return await self._call_in_pieces(spec, command, number, timeout)
-            except KafkaError as error:
-                # During a rolling upgrade, the controller may not know the method yet.
-                if error.code is not ErrorCode.UNSUPPORTED_VERSION:
-                    raise
-            timeout = deadline - self._monotonic()
+            return await self._call_in_pieces(spec, command, number, timeout)
         call = self._call_active if urgent else self._call_limited
         value = await call(COMMAND_PREFIX + spec.name, to_wire(command) | number, timeout)
         return from_wire(spec.reply, value)

@@ -15,7 +15,7 @@ from replication.partition import LocalReplica
 if TYPE_CHECKING:
     from kraft.server.broker.iceberg.service import IcebergService
 
-PEER_CALLS: Final = ("iceberg.problems", "iceberg.flush", "iceberg.may_delete")
+PEER_CALLS: Final = ("iceberg.problems", "iceberg.flush")
 
 
 class Iceberg(LazyPart["IcebergService"]):

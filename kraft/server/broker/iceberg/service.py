@@ -25,17 +25,11 @@ from metadata.records import IcebergTableRecord
 
 PROBLEMS: Final = Call("iceberg.problems", type(None), dict[str, str])
 FLUSH: Final = Call("iceberg.flush", tuple[str, int], bool)
-MAY_DELETE: Final = Call("iceberg.may_delete", type(None), bool)
 PEER_TIMEOUT: Final = 2.0
 
 
 Flush = Callable[[str, int], Awaitable[bool]]
 """Asks for a round of the table in a folder, with a ticket. See FLUSH_TABLE."""
-
-
-async def _refuse_deletion(_: None) -> bool:
-    """Before 0.14.0, a writer deletes files itself, and knows nothing of restore points."""
-    return False
 
 
 class IcebergService:
@@ -53,7 +47,6 @@ class IcebergService:
         calls = self._calls = Calls(base)
         calls.serve(PROBLEMS, self._own_problems)
         calls.serve(FLUSH, self._flush_here)
-        calls.serve(MAY_DELETE, _refuse_deletion)
         self.parts: tuple[Part, ...] = (self.tables, calls, Lifecycle(self.tables, bucket, calls))
 
     # For commands and the catalog.

@@ -16,8 +16,6 @@ from kraft.server.transport.server.handlers import Handlers
 from replication.replicas import Replicas
 
 OFFSET_RANGES: Final = "broker.offset_ranges"
-HIGH_WATERMARKS: Final = "broker.high_watermarks"
-"""The call of versions before 0.4.0, whose reply lacks the log starts."""
 PARTITIONS_PER_CALL: Final = 500
 TIMEOUT: Final = 0.5
 """Seconds for one call. A paused broker must not make the scrapes of other brokers time out."""
@@ -27,7 +25,7 @@ OffsetRange = tuple[int, int]
 
 
 class HighWatermarks(Part):
-    """Both ends of the calls OFFSET_RANGES and HIGH_WATERMARKS. `peer` returns the link to a broker."""
+    """Both ends of the call OFFSET_RANGES. `peer` returns the link to a broker."""
 
     def __init__(self, replicas: Replicas, peer: Callable[[int], Peer | None]) -> None:
         self._replicas = replicas
@@ -36,10 +34,6 @@ class HighWatermarks(Part):
     def register(self, handlers: Handlers) -> None:
         """Reply with an entry for each key, which is None unless this broker leads the partition."""
         handlers.handle(OFFSET_RANGES, lambda _link, keys: CallResult(self._local_ranges(keys)))
-        handlers.handle(
-            HIGH_WATERMARKS,
-            lambda _link, keys: CallResult([each and each[1] for each in self._local_ranges(keys)]),
-        )
 
     async def ask_each(
         self, by_leader: Mapping[int, Iterable[TopicIdPartition]]
@@ -62,7 +56,8 @@ class HighWatermarks(Part):
                 found.update(zip(some, self._local_ranges(some), strict=True))
             elif (peer := self._peer(leader)) is not None:
                 try:
-                    found.update(zip(some, await _ranges_at(peer, some), strict=True))
+                    reply = await peer.call(OFFSET_RANGES, some, timeout=TIMEOUT)
+                    found.update(zip(some, reply.value, strict=True))
                 except (PeerError, KafkaError):
                     break
         return found
@@ -79,14 +74,3 @@ class HighWatermarks(Part):
             return replica.log.start_offset, replica.latest_offset(read_committed=False)
         except KafkaError:
             return None
-
-
-async def _ranges_at(peer: Peer, keys: Sequence[TopicIdPartition]) -> Sequence[OffsetRange | None]:
-    try:
-        ranges: Sequence[OffsetRange | None] = (await peer.call(OFFSET_RANGES, keys, timeout=TIMEOUT)).value
-    except KafkaError as error:
-        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
-            raise
-        ends = (await peer.call(HIGH_WATERMARKS, keys, timeout=TIMEOUT)).value
-        ranges = [None if end is None else (0, end) for end in ends]
-    return ranges

@@ -5,14 +5,12 @@ The update is atomic, so an error applies to the whole request.
 
 from __future__ import annotations
 
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import KafkaError
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.handlers.request_timeouts import request_timeout
 from kraft.server.broker.network.dispatch import Request
 from metadata.controller.commands.feature_commands import FeatureUpdate, FinalizeFeatures
-
-_OLD_CONTROLLER = "A controller runs a release before 0.4.0. Upgrade all controllers first."
 
 
 class UpdateFeaturesHandler:
@@ -30,10 +28,6 @@ class UpdateFeaturesHandler:
         try:
             await self._context.controller.call(command, request_timeout(message.timeout_ms))
         except KafkaError as error:
-            if error.code is ErrorCode.UNSUPPORTED_VERSION:
-                return UpdateFeaturesResponse(
-                    error_code=ErrorCode.INVALID_UPDATE_VERSION, error_message=_OLD_CONTROLLER, results=[]
-                )
             return UpdateFeaturesResponse(
                 error_code=error.code, error_message=error.message or None, results=[]
             )
