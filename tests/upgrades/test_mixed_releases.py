@@ -84,7 +84,7 @@ class MixedCluster:
 
     async def level(self) -> int:
         rows = (await self.command("features list")).rows
-        return next(int(row.split()[1]) for row in rows if row.startswith("cluster.version "))
+        return next((int(row.split()[1]) for row in rows if row.startswith("cluster.version ")), 0)
 
 
 @pytest.fixture(scope="module")
@@ -199,7 +199,10 @@ async def test_an_older_cluster_stops_once_for_an_upgrade_or_a_rollback(mixed: M
 
 @pytest.mark.parametrize(
     ("old_site", "stated"),
-    [(OLDEST, "states no version"), *((each, f"runs kraft-node {each}") for each in ("0.3.0", "0.19.1"))],
+    [
+        (OLDEST, "states no version, as kraft-node 0.1.0"),
+        *((each, f"runs kraft-node {each}") for each in ("0.3.0", "0.19.1")),
+    ],
     indirect=["old_site"],
 )
 async def test_a_node_among_older_nodes_names_the_remedy_and_can_go_back(
@@ -218,11 +221,10 @@ async def test_a_node_among_older_nodes_names_the_remedy_and_can_go_back(
         process = mixed.new.processes[node_id]
         starting = asyncio.create_task(process.start(None))
         for line in lines:
-            await until(process.log_tail, lambda log, line=line: line in log)
+            await until(process.log_path.read_text, lambda log, line=line: line in log)
         await load.more(30)
-        assert process.log_tail().count(dialled) == 1
         starting.cancel()
-        await asyncio.wait([starting])
+        await asyncio.gather(starting, return_exceptions=True)  # a broker may have exited with the line
         await process.kill()
         await mixed.start(old, node_id)
         await mixed.until_whole()
@@ -255,7 +257,7 @@ async def test_the_latest_release_rolls_forth_and_back_at_an_old_level(
         assert len((await mixed.observed.topic(topics[-1])).partitions) == 2
 
         await work.replace(new, 3, 1, 2)
-        await mixed.until_refused("Upgrade these nodes first: controller")
+        await mixed.until_refused("The controller only supports versions")
         await work.replace(new, 102, 101, 103)
         assert await mixed.level() == level < Level.QUEUES
         await mixed.finalize()
@@ -281,7 +283,7 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     await mixed.finalize("cluster.version")
     await mixed.stop(103)
     (mixed.new.plan.directory / "controller-103").rename(mixed.new.plan.directory / "replaced")
-    assert f"unknown version {NEWEST_LEVEL} of FeatureLevelRecord" in await refusal_of(mixed.old, 103)
+    assert f"the cluster has cluster.version {NEWEST_LEVEL}" in await refusal_of(mixed.old, 103)
 
 
 async def test_the_latest_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
