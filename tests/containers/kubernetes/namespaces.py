@@ -13,8 +13,10 @@ from typing import Any
 from tests.containers.engines import Engine
 from tests.waiting import eventually
 
-OLD_COMMIT = "ea24dbc4"
-"""The release 0.12.0, from whose image and manifest the chart must upgrade."""
+OLD_MANIFEST_COMMIT = "ea24dbc4"
+"""The release 0.12.0, whose manifest the chart must take over."""
+OLD_COMMIT = "767f3579"
+"""The release 0.20.0, the oldest from which a rolling upgrade starts."""
 OLD_IMAGE = f"localhost/kraft-node:{OLD_COMMIT}"
 TOPIC = "counted"
 TIMEOUT = "--timeout=9m"

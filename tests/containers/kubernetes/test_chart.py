@@ -12,7 +12,7 @@ import pytest
 
 from kraft.version import __version__
 from tests.containers.engines import CHECKOUT
-from tests.containers.kubernetes.namespaces import OLD_COMMIT, OLD_IMAGE, TIMEOUT, TOPIC, Namespace
+from tests.containers.kubernetes.namespaces import OLD_IMAGE, OLD_MANIFEST_COMMIT, TIMEOUT, TOPIC, Namespace
 from tests.deploy.chart import released_chart
 from tests.waiting import eventually
 
@@ -75,7 +75,7 @@ def test_a_cluster_of_an_old_manifest_upgrades_scales_and_is_reinstalled(new_nam
     hosts = [shop.host(index) for index in range(3)]
     token = shop.rig.run("podman", "run", "--rm", OLD_IMAGE, "join-token", "create", *hosts).stdout
     shop.kubectl("create", "secret", "generic", "kraft-join-token", f"--from-literal=join-token={token}")
-    show = ["git", "show", f"{OLD_COMMIT}:deploy/kubernetes.yaml"]
+    show = ["git", "show", f"{OLD_MANIFEST_COMMIT}:deploy/kubernetes.yaml"]
     apply(shop, subprocess.check_output(show, cwd=CHECKOUT, text=True), OLD_IMAGE)
     shop.until_ready()
     counts = ("--partitions=6", "--replication-factor=3", "--config=min.insync.replicas=2")
@@ -87,7 +87,7 @@ def test_a_cluster_of_an_old_manifest_upgrades_scales_and_is_reinstalled(new_nam
 
         shop.deploy(WITH_TOKEN | {"image": OLD_IMAGE}, "--take-ownership", "--server-side=false")
         shop.until_ready()
-        assert {each["version"] for each in shop.brokers().values()} == {"0.12.0"}
+        assert {each["version"] for each in shop.brokers().values()} == {"0.20.0"}
         load.goes_on("the chart's installation")
 
         values = WITH_TOKEN | SMALL
