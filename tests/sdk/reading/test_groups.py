@@ -16,6 +16,7 @@ from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import _add_partitions
+from kraft.admin.operations.topics.lookup import wait_for_topic
 from kraft.client.consuming.membership import Joining, Member
 from tests.sdk.reading.steps import Numbers, serve, share, take
 from tests.sdk.servers.apache import CACHE
@@ -164,5 +165,6 @@ async def test_a_partition_that_is_added_later_is_read_from_its_start(bootstrap,
     ):
         await records.assigned()
         await _add_partitions(target, numbers.name, 3, validate_only=False)
+        await wait_for_topic(target, numbers.name, lambda topic: len(topic.partitions) == 3)
         await numbers.send(77, partition=2)
         assert await take(records, 1) == [77]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import statistics
 import sys
 from collections.abc import AsyncIterator, Awaitable
 from itertools import count
@@ -19,7 +18,8 @@ from kraft.client.consumer import Consumer, TopicPartition
 from kraft.client.consuming.fetcher import FetchOptions
 from tests.waiting import until
 
-MANY = 200
+MANY = 600
+"""More partitions than the lines by which two equal runs differ, through further passes of the event loop."""
 SOME = 40
 """Enough partitions for a fetch session."""
 
@@ -69,13 +69,13 @@ async def lines_for_a_record(bootstrap: str, name: str, way: str, partitions: in
         counts = [await lines_of(pass_one()) for _ in range(31)]
         reading.cancel()
         await asyncio.wait([reading])
-    return statistics.median(counts)  # heartbeats and commits fall into some of the counts
+    return min(counts)  # the longer a record takes, the more heartbeats and commits fall into its count
 
 
 @pytest.mark.parametrize("way", ["plain", "batches", "group", "handle", "queue"])
 async def test_the_work_for_a_record_does_not_grow_with_the_partitions(bootstrap, name, way: str) -> None:
     few, many = [await lines_for_a_record(bootstrap, f"{name}-{each}", way, each) for each in (1, MANY)]
-    assert many < few * 1.05
+    assert many - few < MANY  # any walk over the partitions takes a line for each
 
 
 @pytest.fixture
