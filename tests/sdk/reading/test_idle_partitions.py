@@ -72,9 +72,12 @@ async def lines_for_a_record(bootstrap: str, name: str, way: str, partitions: in
     return min(counts)  # the longer a record takes, the more heartbeats and commits fall into its count
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("way", ["plain", "batches", "group", "handle", "queue"])
-async def test_the_work_for_a_record_does_not_grow_with_the_partitions(bootstrap, name, way: str) -> None:
-    few, many = [await lines_for_a_record(bootstrap, f"{name}-{each}", way, each) for each in (1, MANY)]
+async def test_the_work_for_a_record_does_not_grow_with_the_partitions(
+    kraft_bootstrap, name, way: str
+) -> None:
+    few, many = [await lines_for_a_record(kraft_bootstrap, f"{name}-{each}", way, each) for each in (1, MANY)]
     assert many - few < MANY  # any walk over the partitions takes a line for each
 
 
