@@ -25,6 +25,7 @@ FOUND = [
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
     ("replication", 3227653290),  # a truncation ended before a corrupt batch, in an electable follower
     ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
+    ("replication", 4131966332),  # the check missed the commits of a leader with a corrupt uncommitted batch
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
     ("soak", 846579681),  # caches and the broker's start kept outdated metadata images

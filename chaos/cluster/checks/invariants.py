@@ -139,11 +139,12 @@ class ReplicationInvariants:
     ) -> None:
         broker_id, key = partition.local_id, partition.key
         if shadow is None or shadow.partition is not partition:
-            shadow = self._shadows[broker_id, key] = Shadow(partition)
+            shadow = self._shadows[broker_id, key] = Shadow(partition, shadow)
         truth = self._truth(key)
         shadow.readable = self._follow_log(broker_id, partition, shadow)
         if not shadow.readable:
             return
+        shadow.former = []
         if isinstance(partition.role, LeaderRole):
             if shadow.role is partition.role and partition.high_watermark < shadow.high_watermark:
                 raise ViolationError(
@@ -207,14 +208,17 @@ class ReplicationInvariants:
         return self._view.lost_power(broker_id, self._view.image.brokers[broker_id].incarnation)
 
     def _damaged(self, key: TopicIdPartition, shadow: Shadow) -> list[KnownBatch]:
-        """The committed batch, if any, that belongs at the unreadable end of `shadow`.
+        """The batch, if it is known, that belongs at the unreadable end of `shadow`.
 
-        Other replicas have that batch. No committed batch belongs behind a batch that was never committed.
+        That is the committed batch, unless the replica's previous batch was never committed. Otherwise it is
+        the batch that the replica had there before its restart: a leader commits such a batch too.
         """
-        truth = self._truth(key)
+        truth, count = self._truth(key), len(shadow.batches)
         number = truth.holding(shadow.end)
         has_diverged = number > 0 and not shadow.has(truth.batches[number - 1])
-        return [] if has_diverged else truth.batches[number : number + 1]
+        if number < len(truth.batches):
+            return [] if has_diverged else [truth.batches[number]]
+        return shadow.former[count : count + 1] if shadow.former[:count] == shadow.batches else []
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
         replica = partition.topic, partition.index, partition.local_id

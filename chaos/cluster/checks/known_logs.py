@@ -50,6 +50,7 @@ class Shadow:
         "end",
         "epoch",
         "epochs",
+        "former",
         "high_watermark",
         "isr",
         "partition",
@@ -57,8 +58,10 @@ class Shadow:
         "role",
     )
 
-    def __init__(self, partition: LocalReplica) -> None:
+    def __init__(self, partition: LocalReplica, before: Shadow | None = None) -> None:
         self.partition = partition
+        self.former: list[KnownBatch] = [] if before is None else before.former or before.batches
+        """The batches that the replica had before it was opened again, until its whole log has been read."""
         self.batches: list[KnownBatch] = []
         self.epochs: dict[int, int] = {}
         self.end = 0
