@@ -306,6 +306,8 @@ class Node:
     async def _close_broker(self, broker: BrokerServer) -> None:
         if self._failure is None:
             await broker.close()
+        else:
+            broker.listeners.unbind()
 
     # -- parts ------------------------------------------------------------------------------------
 

@@ -294,11 +294,15 @@ class Listeners:
                 if loop.time() - connection.idle_since() > max_idle:
                     connection.abort()
 
-    async def close(self) -> None:
-        """Close the listening sockets and every connection. Call it after `accept` has been cancelled."""
+    def unbind(self) -> None:
+        """Close the listening sockets. Call it after `accept` has been cancelled."""
         self._is_listening = False
         for _, bound in self._bound:
             bound.close()
+
+    async def close(self) -> None:
+        """`unbind`, and close every connection."""
+        self.unbind()
         if self._handshakes is not None:
             self._handshakes.close()
         for connection in tuple(self.connections):
