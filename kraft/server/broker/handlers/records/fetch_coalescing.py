@@ -159,7 +159,7 @@ class FetchCoalescer:
 
     def note_served(self, fetched: FetchResults, connections: Sequence[ClientConnection]) -> None:
         """Count the connections that get these results towards a linger, and towards early responses."""
-        if fetched.size and fetched.size >= fetched.min_bytes:
+        if fetched.is_filled:
             for connection in connections:
                 connection.session.filled_fetches += 1
         if (partition := fetched.tailed_partition()) is not None:

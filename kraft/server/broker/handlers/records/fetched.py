@@ -108,6 +108,11 @@ class FetchResults:
         return self._total_found >= self.min_bytes or self.is_urgent or not (self.wanted or self.on_idle)
 
     @property
+    def is_filled(self) -> bool:
+        """Whether the results have records, and at least `min_bytes` of them."""
+        return self.size > 0 and self.size >= self.min_bytes
+
+    @property
     def unread(self) -> int:
         """The number of partitions that have no result yet."""
         return len(self.wanted) - len(self.results)

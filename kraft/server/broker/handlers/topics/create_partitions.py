@@ -38,6 +38,7 @@ class CreatePartitionsHandler:
             if count > 1
         )
         timeout = request_timeout(message.timeout_ms)
+        deadline = self._context.clock.monotonic() + timeout
         try:
             reply = await self._context.controller.call(
                 CreatePartitions(topics, message.validate_only, self._context.quotas.mutation_quota(request)),
@@ -58,7 +59,7 @@ class CreatePartitionsHandler:
             wanted = {topic.name: topic.count for topic in topics if topic.name in grown}
             await self._context.metadata.wait_until(lambda image: _has_all(image, wanted), timeout)
             if wanted:
-                await self._context.propagation.wait(timeout)
+                await self._context.propagation.wait(deadline - self._context.clock.monotonic())
         results = await self._context.turns.collect(
             CreatePartitionsResponse.CreatePartitionsTopicResult(
                 name=result.name, error_code=result.error_code, error_message=result.error_message
