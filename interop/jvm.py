@@ -10,6 +10,7 @@ import shutil
 import subprocess
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from interop.targets import Unavailable
 from kraft.launch.children import StartError
@@ -24,6 +25,7 @@ _START_SECONDS = 180.0
 _STOP_SECONDS = 20.0
 _DOWNLOAD_SECONDS = 1200.0
 _TAIL = 4096
+_CHUNK = 64 * 1024
 
 
 def fetch(pom: Path, jars: Path, goal: str = "copy-dependencies") -> Path:
@@ -79,7 +81,7 @@ async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncItera
     )
     assert process.stdout is not None
     serves = asyncio.Event()
-    keeping = asyncio.create_task(_keep(process.stdout, _Log(log), ready, serves))
+    keeping = asyncio.create_task(_keep(process.stdout, log.open("wb", buffering=0), ready, serves))
     started = asyncio.create_task(serves.wait())
     try:
         await asyncio.wait((started, keeping), timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED)
@@ -92,25 +94,14 @@ async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncItera
         await keeping
 
 
-class _Log:
-    """The file that the server's output is kept in."""
-
-    def __init__(self, path: Path) -> None:
-        self._file = open(path, "wb", buffering=0)  # noqa: SIM115 - `close` closes it
-
-    def write(self, line: bytes) -> None:
-        self._file.write(line)
-
-    def close(self) -> None:
-        self._file.close()
-
-
-async def _keep(output: asyncio.StreamReader, log: _Log, ready: bytes, serves: asyncio.Event) -> None:
-    """Copy the server's output to its log, and watch for the ready message."""
-    with contextlib.closing(log):
-        async for line in output:
-            log.write(line)
-            if ready in line:
+async def _keep(output: asyncio.StreamReader, log: BinaryIO, ready: bytes, serves: asyncio.Event) -> None:
+    """Copy the server's output to its log, and watch for the ready message. A line may have any length."""
+    recent = b""
+    with log:
+        while chunk := await output.read(_CHUNK):
+            log.write(chunk)
+            recent = recent[-len(ready) :] + chunk
+            if ready in recent:
                 serves.set()
 
 
