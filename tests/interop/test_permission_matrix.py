@@ -15,7 +15,7 @@ from interop.security.matrix.run import USERS, answers_of
 from kafkawire.apis import APIS
 from tests.forked_nodes import FORKS
 
-pytestmark = [pytest.mark.xdist_group("permission matrix")]
+pytestmark = [pytest.mark.quick, pytest.mark.xdist_group("permission matrix")]
 
 
 @pytest.fixture(scope="module")
