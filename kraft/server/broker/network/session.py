@@ -50,7 +50,7 @@ class ClientSession:
         self.listed_partitions: set[tuple[bytes, int]] = set()
         """Partitions whose offsets the client has listed since its last waiting fetch."""
         self.filled_fetches = 0
-        """The responses that had records, and their `min_bytes`, since the latest `take_early_response`."""
+        """The responses that had records since the latest `take_early_response`."""
         self._early_responses = MAX_EARLY_RESPONSES
         self.lost_leaders: dict[int, float] = {}
         """The lost brokers that the client has been told of, with the times at which their links broke."""
@@ -73,7 +73,7 @@ class ClientSession:
 
         An early response makes the client fetch again. A client that always has a second request in flight
         would then spin, and an idle client would fetch more often. So a connection begins with a few early
-        responses, and earns each further one with a response that has records and reaches its `min_bytes`.
+        responses, and earns each further one with a response that has records.
         """
         earned = min(self._early_responses + self.filled_fetches, MAX_EARLY_RESPONSES)
         self._early_responses, self.filled_fetches = max(earned - 1, 0), 0

@@ -69,11 +69,17 @@ def test_a_request_that_exceeds_the_buffer_ends_the_poll(wire: Any, topic: str, 
     assert wire.produced(behind)[0].error_code == ErrorCode.NONE
 
 
-def test_an_early_response_has_the_records_below_min_bytes(wire: Any, topic: str, batch: Batch) -> None:
-    wire.produce(topic, batch(b"x"))
-    poll = wire.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, min_bytes=100_000)
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_a_poll_that_collects_bytes_goes_on(connect: Any, topic: str, batch: Batch, has_joined: bool) -> None:
+    wire, writer, record = connect(), connect(), batch(b"x")
+    for each in (connect(), wire) if has_joined else (wire,):
+        poll = each.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, min_bytes=2 * len(record))
+        let_the_broker_read(writer)
     wire.request(ApiKey.API_VERSIONS, 1)
-    assert wire.fetched(poll).results[0].records.size == len(batch(b"x"))
+    for _ in range(2):
+        let_the_broker_read(writer)
+        writer.produce(topic, record)
+    assert wire.fetched(poll).results[0].records.size == 2 * len(record)
 
 
 @pytest.mark.parametrize("hurried", range(3))
@@ -107,15 +113,4 @@ def test_a_busy_reader_saves_up_only_a_few_early_responses(connect: Any, topic: 
         assert wire.read(topic)
     for _ in range(MAX_EARLY_RESPONSES):
         end_a_poll(wire, topic, 1)
-    assert_that_a_poll_waits(wire, writer, topic, 1, batch(b"y"))
-
-
-def test_a_response_below_min_bytes_earns_no_early_response(connect: Any, topic: str, batch: Batch) -> None:
-    wire, writer = connect(), connect()
-    writer.produce(topic, batch(b"x"))
-    for _ in range(MAX_EARLY_RESPONSES):
-        poll = wire.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, min_bytes=100_000)
-        behind = wire.request(ApiKey.API_VERSIONS, 1)
-        assert wire.fetched(poll).results[0].records.size == len(batch(b"x"))
-        wire.response(ApiKey.API_VERSIONS, 1, behind)
     assert_that_a_poll_waits(wire, writer, topic, 1, batch(b"y"))

@@ -2,8 +2,8 @@
 
 Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records go from the segment file to
 the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. Unlike in
-Kafka, the wait also ends when another request waits behind the fetch. From version 11, in-sync followers
-serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
+Kafka, a wait for any record also ends when another request waits behind the fetch. From version 11, in-sync
+followers serve consumers too. Replicas do not use this API: they fetch over the links between nodes.
 Equal fetches wait together (`fetch_coalescing`). Many readers at the end of a partition linger between two
 responses (`fetch_lingers`). A wide session reads only the partitions that changed (`quiet_partitions`).
 """
@@ -52,7 +52,7 @@ from kraft.server.broker.handlers.records.fetch_sessions import (
     FetchSessionCache,
     by_partition,
 )
-from kraft.server.broker.handlers.records.fetched import FetchResults
+from kraft.server.broker.handlers.records.fetched import FetchResults, collects_bytes
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
 from kraft.server.broker.handlers.records.quiet_partitions import WantedPartitions
@@ -194,11 +194,11 @@ class FetchHandler:
         return None
 
     def max_wait(self, version: int, fetch: FetchRequest) -> float:
-        """The seconds that a fetch may wait. The idle limit spares a fetch that collects bytes."""
+        """The seconds that a fetch may wait."""
         wait = fetch.max_wait_ms / 1000
         if wait <= self._idle_limit:
             return wait
-        is_limited = fetch.min_bytes <= 1 and may_shorten_wait(version)
+        is_limited = not collects_bytes(fetch) and may_shorten_wait(version)
         return self._idle_limit if is_limited else min(wait, MAX_TIMEOUT)
 
     def _is_far(self, fetch: FetchRequest) -> bool:
@@ -431,7 +431,8 @@ class _DelayedFetch:
     def _defer(self, slot: ResponseSlot) -> None:
         self._slot = slot
         slot.on_lost += (self._leave,)
-        slot.end_poll = self._end_wait if self._handler.has_short_waits else None
+        may_end_early = self._handler.has_short_waits and not collects_bytes(self._fetch)
+        slot.end_poll = self._end_wait if may_end_early else None
         self._began = self._loop.time()
         quiet = self._session.quiet
         if quiet is not None and quiet.fetching is self.fetched.wanted:
@@ -620,7 +621,7 @@ class _DelayedFetch:
         assert slot is not None
         coalesced, fetched = self._coalesced, self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
-            self._connection.session.filled_fetches += fetched.is_filled
+            self._connection.session.filled_fetches += fetched.size > 0
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
         elif coalesced is not None and coalesced.joined and fetched.is_enough and not fetched.is_urgent:
             self._coalesced = None

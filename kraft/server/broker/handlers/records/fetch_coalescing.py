@@ -24,7 +24,7 @@ from kafkawire.frequent.fetch_response import readdress
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.fetch_lingers import Linger, Lingers
 from kraft.server.broker.handlers.records.fetch_sessions import SESSIONLESS, FetchSession
-from kraft.server.broker.handlers.records.fetched import FetchResults
+from kraft.server.broker.handlers.records.fetched import FetchResults, collects_bytes
 from kraft.server.broker.handlers.records.guarded_reads import refusal
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, close_after
@@ -126,7 +126,7 @@ class FetchCoalescer:
             return False
         slot = connection.defer(hold=True)
         slot.on_lost += (partial(coalesced.joined.pop, connection, None),)
-        if self._has_short_waits:
+        if self._has_short_waits and not collects_bytes(fetch):
             slot.end_poll = partial(self._end_wait, coalesced, connection)
         deadline = asyncio.get_running_loop().time() + max_wait
         asker = Request(connection, request.header, NO_BODY)
@@ -159,7 +159,7 @@ class FetchCoalescer:
 
     def note_served(self, fetched: FetchResults, connections: Sequence[ClientConnection]) -> None:
         """Count the connections that get these results towards a linger, and towards early responses."""
-        if fetched.is_filled:
+        if fetched.size:
             for connection in connections:
                 connection.session.filled_fetches += 1
         if (partition := fetched.tailed_partition()) is not None:

@@ -34,6 +34,11 @@ def is_urgent(result: FetchResult) -> bool:
     return result.error_code != 0 or result.preferred_read_replica >= 0 or result.diverging_epoch is not None
 
 
+def collects_bytes(fetch: FetchRequest) -> bool:
+    """Whether the client has asked to hold records back. The broker never shortens such a wait."""
+    return fetch.min_bytes > 1
+
+
 def _records(result: FetchResult) -> LogSlice:
     return result.records  # type: ignore[return-value] # `ClientReads` returns slices
 
@@ -106,11 +111,6 @@ class FetchResults:
     def is_enough(self) -> bool:
         """Whether to respond: enough bytes are found, a result is urgent, or nothing is wanted."""
         return self._total_found >= self.min_bytes or self.is_urgent or not (self.wanted or self.on_idle)
-
-    @property
-    def is_filled(self) -> bool:
-        """Whether the results have records, and at least `min_bytes` of them."""
-        return self.size > 0 and self.size >= self.min_bytes
 
     @property
     def unread(self) -> int:
