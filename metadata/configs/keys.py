@@ -330,7 +330,7 @@ def topic_config(
 
 def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, ConfigSource, int]]:
     """The key's values in all layers: name, text, source, and the factor to the key's unit."""
-    if key.scope & (KeyScope.TOPIC | KeyScope.GROUP):
+    if KeyScope.TOPIC in key.scope or KeyScope.GROUP in key.scope:
         if key.name in layers.topic:
             of_topic = KeyScope.TOPIC in key.scope
             source = ConfigSource.DYNAMIC_TOPIC_CONFIG if of_topic else ConfigSource.DYNAMIC_GROUP_CONFIG
