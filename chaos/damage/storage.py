@@ -41,8 +41,10 @@ class DamageableStorage(PowerLossStorage):
         self.damaged.clear()
 
     def write(self, path: str, inode: Any, position: int, data: bytes) -> None:
+        # Recovery writes unsynced bytes again, and so also their damage.
+        repeats_damage = path in self.damaged and inode.content[position : position + len(data)] == data
         super().write(path, inode, position, data)
-        if not path.endswith(LOG):
+        if repeats_damage or not path.endswith(LOG):
             return
         directory = path.rpartition("/")[0]
         with contextlib.suppress(KafkaError):  # a controller's journal has another format

@@ -238,7 +238,9 @@ class QuorumHistory:
         elif rates.mistake:
             self._clients_reach = set()
             self._run_for(CONVERGENCE_TIMEOUT / 2)  # the last faults end
+            self._heals = False  # a late restart would start a node that the mistake has stopped
             Mistakes(self._context, self.nodes, self._run_for).make()
+            self._heals = True
             self._heal()
             self._clients_reach = {node.node_id for node in self.nodes}
             self._chances.repeat(rates.propose, self._queue.time() + CONVERGENCE_TIMEOUT, self._propose)

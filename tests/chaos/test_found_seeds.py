@@ -21,8 +21,10 @@ FOUND = [
     ("damage", 3227653673),  # a missing transaction index went unnoticed beside a shortened checksum
     ("damage", 613198196),  # a voter was removed, although another had come back without its log
     ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
+    ("damage", 1909214882),  # the check took a corrupt batch that recovery wrote again for an appended one
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
+    ("quorum", 1909215223),  # the timer of an earlier crash started a node in the middle of a mistake
     ("replication", 3227653290),  # a truncation ended before a corrupt batch, in an electable follower
     ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
     ("replication", 4131966332),  # the check missed the commits of a leader with a corrupt uncommitted batch
