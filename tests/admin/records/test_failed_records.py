@@ -59,16 +59,19 @@ async def test_a_record_returns_once_and_only_for_its_groups(cli, target, name, 
     assert sorted(await read_by(target, name, "bill")) == [0, 1, 2]
 
 
-async def test_handlers_and_queues_skip_the_records_of_other_groups(target, name):
+async def test_handlers_and_queues_skip_the_records_of_other_groups(target, name, is_kafka_3):
     await fill(target, name)
     await fill(target, f"{name}.failed", [letter(name, n, group) for n, group in enumerate("rqx" * 2)])
     await target.client.topic(f"{name}.failed").replay()
     topic, handled, tasks = target.client.topic(name), [], []
     async with topic.read(group=f"{name}-r") as records:
         await records.handle(lambda record: handled.append(int(record.value)), until_end=True)
+    assert handled == [0, 3]
+    if is_kafka_3:
+        pytest.skip("share groups need Kafka 4")
     async with topic.queue(f"{name}-q") as queue:
         await queue.handle(lambda task: tasks.append(int(task.value)), until_end=True)
-    assert (handled, sorted(tasks)) == ([0, 3], [1, 4])
+    assert sorted(tasks) == [1, 4]
 
 
 async def test_a_forwarded_address_hides_nothing_in_the_next_topic(target, name):
