@@ -1,7 +1,7 @@
 """Copies the files of an open log into another directory, while the log stays in use.
 
 The copy goes in rounds. Each round brings the copy up to date, and syncs the copy. `catch_up` then adds the
-rest without a pause, so both directories have the same bytes, and the log can go on in the copy
+rest without a pause, so both directories have the same batches, and the log can go on in the copy
 (`Log.relocate`).
 
 Batches are copied once. A segment is copied again if it was truncated or replaced meanwhile.
@@ -167,6 +167,7 @@ class LogCopy:
         if not self._is_current(copied) or (copied.is_synced and copied.size == segment.size):
             return
         copied.is_synced, end = False, segment.size
+        synced_to = segment.next_offset if durable else self._synced_end
         path = path_of(self.directory, segment.base_offset, LOG)
         with contextlib.closing(self._storage.open(path, create=True)) as target:
             yield from in_thread(partial(target.truncate, copied.size))
@@ -185,7 +186,10 @@ class LogCopy:
         has_unsaved_entries = bool(segment.entries.unsaved)
         if self._content.config.keeps_entries and self._is_current(copied):
             source, path = segment.path(ENTRIES), path_of(self.directory, segment.base_offset, ENTRIES)
-            copy = partial(_copy_entries, self._storage, source, path, copied.entries_size, durable=durable)
+            adapt = partial(segment.entries.first_slot_of_copy, synced_to=synced_to)
+            copy = partial(
+                _copy_entries, self._storage, source, path, copied.entries_size, adapt, durable=durable
+            )
             copied.entries_size = yield from in_thread(copy)
             if not durable:
                 self._content.durability.note_written(source)
@@ -239,8 +243,10 @@ def _copy_range(
     return len(data)
 
 
-def _copy_entries(storage: Storage, source: str, target: str, start: int, *, durable: bool) -> int:
-    """Copy the entries from the byte `start` on, and then the first slot. Returns the size of the copy."""
+def _copy_entries(
+    storage: Storage, source: str, target: str, start: int, adapt: Callable[[bytes], bytes], *, durable: bool
+) -> int:
+    """Copy the entries from the byte `start` on, and then the adapted first slot. Returns the copy's size."""
     if not start:
         storage.remove(target)
     if not storage.exists(source):
@@ -250,9 +256,9 @@ def _copy_entries(storage: Storage, source: str, target: str, start: int, *, dur
         contextlib.closing(storage.open(target, create=True)) as new,
     ):
         size = old.size()
-        for position in range(start, size, CHUNK):
+        for position in range(max(start, SLOT), size, CHUNK):
             new.write_at(position, old.read_at(position, min(CHUNK, size - position)))
-        new.write_at(0, old.read_at(0, SLOT))
+        new.write_at(0, adapt(old.read_at(0, SLOT)))
         if durable:
             new.sync()
     return size

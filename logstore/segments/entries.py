@@ -212,6 +212,16 @@ class Entries:
                 file.truncate(kept * SLOT)
                 file.sync()
 
+    def first_slot_of_copy(self, first: bytes, synced_to: int) -> bytes:
+        """The slot `first` for a copy of the log that is durable only below `synced_to`.
+
+        A recovery point describes one disk. With the original's, a torn write would pass for synced damage.
+        """
+        if first != _seal(first[:_BODY], self._seed, 0):
+            return first
+        counted, recovery_point = _FIRST_SLOT.unpack_from(first)
+        return _seal(_FIRST_SLOT.pack(counted, min(recovery_point, synced_to)), self._seed, 0)
+
     # Reading. All methods raise StorageError.
 
     def stored(self) -> StoredEntries:

@@ -10,7 +10,8 @@ from logstore.disk.files import read_whole
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import Log
 from logstore.segments.damage import Damage
-from logstore.segments.entries import SLOT
+from logstore.segments.entries import SLOT, Entries
+from logstore.segments.segment_files import SegmentFiles
 from logstore.steps import run
 from tests.rotten_logs import (
     DIRECTORY,
@@ -251,3 +252,32 @@ def test_a_hole_that_no_replica_fills_stays_until_the_log_is_cut():
 def test_a_bad_last_batch_without_an_entry_is_a_torn_write():
     _, log = torn_at(9)
     assert (log.is_barred, log.end_offset, log.recovered.was_synced) == (False, 9, False)
+
+
+@pytest.mark.parametrize("has_caught_up", [False, True])
+def test_a_copy_does_not_take_the_recovery_point_of_another_disk(has_caught_up):
+    replica = Replica(CONFIG)
+    log, storage, target = replica.log, replica.storage, "other/t-0"
+
+    def put_synced():
+        for _ in range(2):  # the entries have the recovery point of the sync before
+            put(log, 1)
+            log.prepare_periodic_sync()
+            for file in log.files_to_sync():
+                file.sync()
+            log.synced_to(log.end_offset)
+
+    storage.make_directory(target)
+    put_synced()
+    copy = log.copy_to(target)
+    steps = copy.steps()
+    if has_caught_up:
+        run(steps)
+        put_synced()
+        copy.catch_up()
+    else:
+        next(steps)()
+        put_synced()
+        run(steps)
+    entries = Entries(SegmentFiles(storage, target, b""), 0)
+    assert entries.stored().recovery_point == 2
