@@ -125,7 +125,9 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
         case ["dev", *words] if "--" in words:  # the pages' commands need other languages' tools
             flags = words[: words.index("--")]
             if "--compose" in flags:
-                Path(flags[flags.index("--compose") + 1]).write_text(COMPOSE_FILE.format(port=reserve_port()))
+                named = Path(flags[flags.index("--compose") + 1])
+                file = named / "compose.yaml" if named.is_dir() else named
+                file.write_text(COMPOSE_FILE.format(port=reserve_port()))
             else:
                 flags.append("--port=0")
             command = [*KRAFT, "dev", *flags, "--", *KRAFT, "--version"]

@@ -266,7 +266,10 @@ async def test_the_latest_release_rolls_forth_and_back_at_an_old_level(
 
     await mixed.stop(1)
     (new.plan.directory / "broker-1").rename(new.plan.directory / "replaced")
-    assert "broker 1 is too old for this cluster" in await refusal_of(old, 1)
+    # The broker reads the metadata while it registers, and either may be refused first.
+    reasons = ("broker 1 is too old for this cluster", "this release supports levels up to")
+    last_words = await refusal_of(old, 1)
+    assert any(reason in last_words for reason in reasons), last_words
 
 
 async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: MixedCluster) -> None:
