@@ -112,7 +112,7 @@ def _bar_kafka(directory: Path) -> None:
     """Create RELEASED_FOLDER. A new folder would need space, so one of Kafka's logs gets that name."""
     if not files.exists(bar := directory / RELEASED_FOLDER):
         logs = (each for each in kafka_folders(directory) if is_log(each))
-        if log := next((each for each in logs if not (each.is_symlink() or each.is_mount())), None):
+        if log := next((each for each in logs if not (each.is_symlink() or os.path.ismount(each))), None):
             log.rename(bar)
         else:
             bar.mkdir()
@@ -145,7 +145,7 @@ def _remove_log(folder: Path) -> None:
         path.unlink()
     if folder.is_symlink():
         folder.unlink()
-    elif not folder.is_mount():
+    elif not os.path.ismount(folder):
         folder.rmdir()
 
 
