@@ -153,11 +153,12 @@ class DiskHistory(ClusterHistory):
         storage.clean()
         victim.disk.conditions.stall = PIECE_TAKES
         self._run_for(seconds)
-        # A connection's requests are served in order, as in Kafka. If each needs a roll and several syncs,
-        # their disk operations alone add up to more than the bound. The bound then holds for each record.
+        # A connection's requests are served in order, as in Kafka. A record behind a roll takes four disk
+        # operations, and each waits for a write-back of the bulk. For three such records, that alone adds up
+        # to more than the bound. Where segments roll by time, the bound therefore holds for each record.
         partitions = range(self._shape.partitions)
-        takes_many_operations = self._shape.flush and self._shape.roll is not None
-        for probed in [[each] for each in partitions] if takes_many_operations else [list(partitions)]:
+        rolls_by_time = self._shape.roll is not None
+        for probed in [[each] for each in partitions] if rolls_by_time else [list(partitions)]:
             prober.probe(probed)
             self._await("a busy disk takes no small record", SESSION, prober.is_answered)
         if self.image.topics is not before:
