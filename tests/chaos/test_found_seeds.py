@@ -26,6 +26,7 @@ FOUND = [
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic
     ("quorum", 1909215223),  # the timer of an earlier crash started a node in the middle of a mistake
+    ("quorum", 922453368),  # later rejections undid the first, so no follower's diverged log was replaced
     ("replication", 3227653290),  # a truncation ended before a corrupt batch, in an electable follower
     ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
     ("replication", 4131966332),  # the check missed the commits of a leader with a corrupt uncommitted batch

@@ -283,3 +283,21 @@ def test_a_follower_that_rejects_entries_gets_the_earlier_ones_at_once(make_clus
     fields = {"term": leader.log.term, "next_node_idx": 2, "success": False, "reset": True}
     sent = sent_in_answer(cluster, leader, cluster.others(leader)[0], {"type": "next_node_idx", **fields})
     assert 1 in [each["prevLogIdx"] for each in sent]
+
+
+@pytest.mark.parametrize("asked", [(6, 4, 6), (6, 5, 4, 5, 6), (6, 6, 4)])
+def test_the_leader_goes_back_to_the_earliest_entry_that_a_rejection_has_named(make_cluster, asked):
+    """A follower rejects each message of a batch, and only its first rejection leads further back."""
+    cluster = make_cluster(3)
+    leader = cluster.leader()
+    follower = cluster.others(leader)[0]
+    cluster.isolate(follower.node_id)
+    for record in (b"a", b"b", b"c", b"d", b"e"):
+        cluster.commit([record])
+    rejection = {"type": "next_node_idx", "term": leader.log.term, "success": False, "reset": True}
+
+    for index in asked:  # the first causes a resend, and the others arrive within `resend_interval`
+        sent = sent_in_answer(cluster, leader, follower, rejection | {"next_node_idx": index})
+    cluster.run(0.1)
+
+    assert min(each["prevLogIdx"] for each in sent if each["type"] == "append_entries") == 3

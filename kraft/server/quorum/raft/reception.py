@@ -127,8 +127,10 @@ class Reception:
         if message["reset"] and next_index <= self._acknowledged.get(peer, 0):
             raft.forget_progress(peer)  # the peer may have gone back to an earlier image
             self.forget(peer)
+        # A rejection only leads back. The peer also rejects the messages that follow the first one, and names
+        # later entries then. If those replies counted, the search for the last common entry might never end.
         before = raft.next_index(peer)
-        raft.receive(self._transport, peer, message | {"next_node_idx": next_index})
+        raft.receive(self._transport, peer, message | {"next_node_idx": min(next_index, before)})
         if (
             raft.next_index(peer) != before
             and now - self._resent.get(peer, 0.0) >= self._config.resend_interval
