@@ -41,14 +41,7 @@ BUGS = {
         "size > limits.max_payload",
         "size > 64 << 20",
         "transport/test_limits_fit.py",
-        "test_the_largest_record_that_a_client_can_send_is_replicated[link]",
-    ),
-    "bulk-payload-limit-too-low": PlantedEdit(
-        "kraft.server.transport.messages:check_payload_size",
-        "size > limits.max_payload",
-        "size > 64 << 20",
-        "transport/test_limits_fit.py",
-        "test_the_largest_record_that_a_client_can_send_is_replicated[sendfile]",
+        "test_the_largest_record_that_a_client_can_send_is_replicated",
     ),
     "decoder-error-escapes": PlantedEdit(
         "kraft.server.transport.messages:decode_value",

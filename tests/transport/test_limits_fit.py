@@ -113,7 +113,9 @@ async def test_the_largest_record_that_a_client_can_send_is_replicated(loopback:
     request = StreamFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [], (), 1 << 20)
     replies = asyncio.Queue[Any]()
     peer.open_channel(STREAM, replies.put_nowait, replies.put_nowait).send(encode_fetch(request))
-    reply, records = decode_reply(await asyncio.wait_for(replies.get(), loopback.timeout))
+    answer = await asyncio.wait_for(replies.get(), loopback.timeout)
+    assert not isinstance(answer, Exception)
+    reply, records = decode_reply(answer)
     (fetched,) = reply.partitions
     assert fetched.size == len(batch) == len(records)
     (tmp_path / "follower").mkdir()
