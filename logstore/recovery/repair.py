@@ -260,6 +260,7 @@ class _Repair:
         while (offset := max(self._end, found.start, self._facts.start_offset)) < found.end:
             if copy := (yield from self._copy_of(found, offset)):
                 yield from self._write(new, copy)
+                self._has_mended |= damage_of(found) is not None
                 if isinstance(found, Batch) and copy == found.data:
                     return False
             elif isinstance(found, Batch) and not found.is_lost:

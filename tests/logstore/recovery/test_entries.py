@@ -207,6 +207,22 @@ def test_a_discard_in_a_compacted_log_takes_copies_that_revive_no_key(purged_to,
     assert sum(read_header(each).record_count for each in readable(replica.log).values()) == kept
 
 
+def test_a_discard_that_takes_a_copy_counts_although_other_damage_remains():
+    replica, source = (Replica(replace(CONFIG, cleanup_policy="compact", keeps_entries=False)) for _ in "ab")
+    for each, batches in ((replica, (2, 7)), (source, (7,))):
+        put(each.log, 10)
+        each.close_cleanly()
+        for batch in batches:
+            each.storage.flip_bit(SEGMENT, 8 * (batch * SIZE + 70))
+        verified(each, recovery_point=10, clean=True).compaction.cleaned_to = 10
+    replica.log._content.purges.store(0)
+    repair_all(replica.log, source.log, run)
+    assert damage_in(replica.log) == [(2, 3), (7, 8)]
+    assert repair(replica.log, source.log, run, given_up=range(2, 3))
+    assert damage_in(replica.log) == [(7, 8)]
+    assert read_header(readable(replica.log)[2]).record_count == 1
+
+
 def test_a_partly_erased_batch_is_repaired_from_a_whole_copy():
     replica, source = Replica(CONFIG), Replica(CONFIG)
     for each in (replica, source):
