@@ -22,6 +22,7 @@ from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.joining.settings import member_config
 from tests.deploy.machine import KRAFT, ROOT, Machine, replaced
 from tests.deploy.probes import OWN, TIMEOUT, until_ready
+from tests.ports import undialed_port
 
 MANUAL = "".join(
     (ROOT / f"docs/{page}.md").read_text(encoding="utf-8")
@@ -108,7 +109,7 @@ def own_ports(node_port: int) -> list[str]:
 @pytest.mark.cluster
 def test_the_unit_tells_systemd(machine: Machine) -> None:
     assert UNIT["Type"] == "notify"
-    data, port = machine.directory / "data", reserve_port()
+    data, port = machine.directory / "data", undialed_port()
     arguments = [*replaced(unit_lines()[0], {"/var/lib/kraft": data}), "--host=127.0.0.1", *own_ports(port)]
     # The path of a socket must be short.
     with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
@@ -127,7 +128,7 @@ def test_the_unit_tells_systemd(machine: Machine) -> None:
 @pytest.mark.cluster
 @pytest.mark.long
 async def test_the_pods_become_ready_at_the_first_start_and_after_an_outage(machine: Machine) -> None:
-    ports = [reserve_port() for _ in range(STATEFUL_SET["replicas"])]
+    ports = [undialed_port() for _ in range(STATEFUL_SET["replicas"])]
     create = [*KRAFT, "join-token", "create", *(f"127.0.0.1:{port}" for port in ports)]
     token = subprocess.run(create, env=machine.environment, check=True, capture_output=True, text=True).stdout
     (variable,) = [each["name"] for each in CONTAINER["env"] if "secretKeyRef" in each.get("valueFrom", ())]

@@ -20,6 +20,7 @@ from kraft.process.complaints import complaints_in
 from kraft.server.joining.tokens import JoinToken, read_token
 from kraft.server.processes.layout import PORT_STEP
 from tests.forked_nodes import FORKS
+from tests.ports import undialed_port
 from tests.waiting import PATIENCE, until
 
 HOST = "127.0.0.1"
@@ -32,7 +33,7 @@ class Machine:
         self.data = root / name
         self.token_file = self.data / "join-token"
         self.bootstrap = f"{HOST}:{reserve_pair(PORT_STEP)}"
-        self.node_listener = f"{HOST}:{reserve_pair(PORT_STEP)}"
+        self.node_listener = f"{HOST}:{undialed_port()}"
         self.process: ManagedProcess | None = None
         self._log = root / f"{name}.log"
         self._listener = listener

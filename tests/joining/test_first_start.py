@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from cli.plain_arguments import read_arguments
 from cli.run import gather_config, read_start
 from kraft.credentials.certificate_folder import CertificateFolder
-from kraft.launch.children import reserve_port
 from kraft.process.events import HumanFormatter
 from kraft.server.config import Address, ConfigError, NodeConfig, SecurityProtocol
 from kraft.server.config.start import Start
@@ -36,6 +35,7 @@ from kraft.server.quorum.storage.state_file import encode_state
 from kraft.server.transport.client.client import Peer
 from logstore.checkpoints import MetaProperties, write_meta_properties
 from logstore.disk.storage import LocalStorage
+from tests.ports import undialed_port
 
 MEMBER = MembershipFile(4, "cluster", ClusterSecrets("s" * 16, b"k", b"f"), "10.0.0.4", (Address("a", 9093),))
 
@@ -54,7 +54,7 @@ def start_of(line: str, **environment: str) -> Start:
 
 
 def enter(line: str, **environment: str) -> NodeConfig:
-    ports = f"--listeners CLIENTS://127.0.0.1:0 --node-listener 127.0.0.1:{reserve_port()}"
+    ports = f"--listeners CLIENTS://127.0.0.1:0 --node-listener 127.0.0.1:{undialed_port()}"
     config = entry.enter(start_of(f"{ports} {line}", **environment))
     assert config is not None
     return config
@@ -133,7 +133,7 @@ def test_a_first_node_without_a_default_route_says_that_it_guesses(
     caplog.set_level("INFO")
     Path("routes").write_text("Iface")
     monkeypatch.setattr(own_host, "_ROUTES", Path("routes"))
-    line = f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{reserve_port()}"
+    line = f"--init --listeners CLIENTS://127.0.0.1:0 --node-listener :{undialed_port()}"
     entry.enter(start_of(line))
     assert caplog.messages == ["join.host_guessed", "join.founded"]
     caplog.clear()
@@ -163,7 +163,7 @@ def test_a_restarted_node_warns_until_another_has_joined(caplog: pytest.LogCaptu
 
 @pytest.mark.parametrize("by_token", [False, True])
 def test_a_declared_single_node_never_warns(by_token: bool, caplog: pytest.LogCaptureFixture) -> None:
-    address = f"127.0.0.1:{reserve_port()}"
+    address = f"127.0.0.1:{undialed_port()}"
     line = f"--init --host 127.0.0.1 --listeners CLIENTS://127.0.0.1:0 --node-listener {address}"
     line += " --set listener.security.protocol.map=CLIENTS:PLAINTEXT"
     variables = {"KRAFT_CONTROLLER_QUORUM_STANDALONE": "true"}
@@ -366,7 +366,7 @@ async def test_a_founder_without_its_disk_does_not_found_beside_its_cluster(
     flags: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(former_cluster, "WATCH_SECONDS", 60)
-    port = reserve_port()
+    port = undialed_port()
     Path("token").write_text(founding_token([Address("127.0.0.1", port)], is_secure=False).text)
     peer = Peer(2, "cluster", b"0" * 16, 1, ("127.0.0.1", port))
     peer.start()
@@ -380,7 +380,7 @@ async def test_a_founder_without_its_disk_does_not_found_beside_its_cluster(
 
 async def test_a_waiting_node_keeps_few_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(applicant, "MAX_CALLERS", 2)
-    address = Address("127.0.0.1", reserve_port())
+    address = Address("127.0.0.1", undialed_port())
     token = founding_token([address], is_secure=False)
     async with applicant.listening(address, token, "attempt"), asyncio.timeout(60):
         callers = []
