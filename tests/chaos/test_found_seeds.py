@@ -29,6 +29,7 @@ FOUND = [
     ("quorum", 922453368),  # later rejections undid the first, so no follower's diverged log was replaced
     ("replication", 3227653290),  # a truncation ended before a corrupt batch, in an electable follower
     ("replication", 3227654727),  # the check took a corrupt batch of a diverged log for a committed one
+    ("replication", 2255800168),  # the check put a committed batch into the middle of a diverged log
     ("replication", 4131966332),  # the check missed the commits of a leader with a corrupt uncommitted batch
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions

@@ -215,9 +215,10 @@ class ReplicationInvariants:
         """
         truth, count = self._truth(key), len(shadow.batches)
         number = truth.holding(shadow.end)
-        has_diverged = number > 0 and not shadow.has(truth.batches[number - 1])
         if number < len(truth.batches):
-            return [] if has_diverged else [truth.batches[number]]
+            committed = truth.batches[number]
+            lacks_previous = number > 0 and not shadow.has(truth.batches[number - 1])
+            return [] if lacks_previous or committed.base < shadow.end else [committed]
         return shadow.former[count : count + 1] if shadow.former[:count] == shadow.batches else []
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
