@@ -73,6 +73,8 @@ class Layer:
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories are long enough to benefit from `kraft.system.huge_pages`."""
+    chunk: int = CHUNK
+    """Histories per process. A history that measures its own work depends on caches, and so needs 1."""
     history_class: Callable[..., simulation.PlannedHistory] | None = None
     """Makes the history of a `Plan`, in a layer whose histories can be traced and shrunk."""
 
@@ -101,7 +103,7 @@ LAYERS: Mapping[str, Layer] = {
         "a cluster whose operators restore backups and replace disks",
         run_operations_history,
         OPERATIONS_MUTANTS,
-        heavy=True,
+        chunk=1,
     ),
     "replication": Layer(
         "short histories of a cluster with plain writers and readers, and frequent faults",
@@ -177,7 +179,7 @@ def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> LayerRes
 def _run(
     layer: str, mutant: str | None, scenario: Scenario, first: int, count: int, jobs: int
 ) -> Iterator[LayerResult]:
-    size = max(1, min(CHUNK, count // jobs))
+    size = max(1, min(LAYERS[layer].chunk, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
     with multiprocessing.get_context(START_METHOD).Pool(jobs, set_up_worker, maxtasksperchild=1) as pool:
         for outcomes in pool.imap(partial(_run_chunk, layer, mutant, scenario), chunks):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from multiprocessing.connection import wait
 from typing import NamedTuple
 
-from chaos.simulation.layers import CHUNK, LAYERS, set_up_worker
+from chaos.simulation.layers import LAYERS, set_up_worker
 from chaos.simulation.scenario import RANDOM
 from kraft.system import START_METHOD, posix
 
@@ -44,7 +44,7 @@ class _Worker:
         self._progress = progress
         self._seed = progress.next_seed
         self._began = time.monotonic()
-        progress.next_seed += CHUNK
+        progress.next_seed += LAYERS[progress.layer].chunk
         progress.seconds += TURN_SECONDS  # an estimate until the turn ends
         context = multiprocessing.get_context(START_METHOD)
         self.results, self._sender = context.Pipe(duplex=False)
@@ -56,9 +56,10 @@ class _Worker:
     def _run_turn(self, turn_end: float) -> None:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
         set_up_worker()
-        for seed in range(self._seed, self._seed + CHUNK):
+        layer = LAYERS[self._progress.layer]
+        for seed in range(self._seed, self._seed + layer.chunk):
             posix.signal.setitimer(posix.signal.ITIMER_PROF, HISTORY_CPU_SECONDS)
-            self._sender.send(LAYERS[self._progress.layer].run(seed, RANDOM).problem)
+            self._sender.send(layer.run(seed, RANDOM).problem)
             if time.monotonic() >= turn_end:
                 break
 

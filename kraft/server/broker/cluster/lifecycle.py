@@ -191,9 +191,15 @@ class BrokerLifecycle:
             self.heartbeat_now()
 
     async def run(self) -> None:
-        """Send heartbeats until cancelled. Raises BrokerSupersededError."""
+        """Send heartbeats until cancelled. Raises BrokerSupersededError.
+
+        The interval counts from a heartbeat's start. A busy broker sees the reply late, when the session is
+        already running out.
+        """
+        loop = asyncio.get_running_loop()
         while True:
             self._wake.clear()
+            sent_at = loop.time()
             try:
                 await self._send_heartbeat()
             except KafkaError as error:
@@ -206,7 +212,7 @@ class BrokerLifecycle:
                 continue
             if self.has_due_reports:
                 continue
-            timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
+            timer = loop.call_at(sent_at + self._settings.interval, self._wake.set)
             try:
                 await self._wake.wait()
             finally:
