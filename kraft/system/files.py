@@ -14,6 +14,8 @@ from typing import Final
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o644
+NOT_A_DIRECTORY: Final = (errno.ENOTDIR, errno.EINVAL) if sys.platform == "win32" else (errno.ENOTDIR,)
+"""The errors for the listing of a file. Wine gives EINVAL."""
 _NO_SUCH_PATH: Final = (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EINVAL)
 """Windows gives EINVAL for a name that no file can have."""
 

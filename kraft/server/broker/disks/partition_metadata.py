@@ -12,7 +12,7 @@ import re
 from typing import Final, NamedTuple
 from uuid import UUID
 
-from logstore.disk.errors import NO_SUCH_PATH
+from kraft.system.files import NOT_A_DIRECTORY
 from logstore.disk.storage import Storage, StorageError
 
 PARTITION_METADATA: Final = "partition.metadata"
@@ -49,7 +49,7 @@ def has_topic_id(storage: Storage, directory: str) -> bool:
         has_metadata = storage.exists(f"{directory}/{PARTITION_METADATA}")
         return has_metadata or any(map(_NAMED_ID.fullmatch, storage.list(directory)))
     except StorageError as error:
-        is_file = isinstance(error.__cause__, OSError) and error.__cause__.errno in NO_SUCH_PATH
+        is_file = isinstance(error.__cause__, OSError) and error.__cause__.errno in NOT_A_DIRECTORY
         is_named_like_log = _PARTITION_IN_NAME.search(directory.rpartition("/")[2]) is not None
         is_foreign = isinstance(error.__cause__, PermissionError) and not is_named_like_log  # as lost+found
         if is_file or is_foreign:
