@@ -217,10 +217,14 @@ class Entries:
 
         A recovery point describes one disk. With the original's, a torn write would pass for synced damage.
         """
-        if first != _seal(first[:_BODY], self._seed, 0):
+        if (fields := self._fields_of_first(first)) is None:
             return first
-        counted, recovery_point = _FIRST_SLOT.unpack_from(first)
+        counted, recovery_point = fields
         return _seal(_FIRST_SLOT.pack(counted, min(recovery_point, synced_to)), self._seed, 0)
+
+    def _fields_of_first(self, first: bytes) -> tuple[int, int] | None:
+        """The count of slots and the recovery point; None if the first slot is corrupt."""
+        return _FIRST_SLOT.unpack_from(first) if first == _seal(first[:_BODY], self._seed, 0) else None
 
     # Reading. All methods raise StorageError.
 
@@ -228,10 +232,10 @@ class Entries:
         """The first slot, for a recovery."""
 
         def read(read_at: _ReadAt, slots: int) -> StoredEntries | None:
-            first = read_at(0, SLOT)
-            if not slots or first != _seal(first[:_BODY], self._seed, 0):
+            fields = self._fields_of_first(read_at(0, SLOT))
+            if not slots or fields is None:
                 return None
-            counted, recovery_point = _FIRST_SLOT.unpack_from(first)
+            counted, recovery_point = fields
             last = self._valid(read_at, slots - 1, 1) if counted == slots else []
             if not last or slots == 1:
                 return StoredEntries(bool(last), recovery_point)

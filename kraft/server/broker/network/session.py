@@ -49,7 +49,7 @@ class ClientSession:
         """Produced batches by codec, for sampling. Negative after an invalid record."""
         self.listed_partitions: set[tuple[bytes, int]] = set()
         """Partitions whose offsets the client has listed since its last waiting fetch."""
-        self.filled_fetches = 0
+        self.fetches_with_records = 0
         """The responses that had records since the latest `take_early_response`."""
         self._early_responses = MAX_EARLY_RESPONSES
         self.lost_leaders: dict[int, float] = {}
@@ -75,8 +75,8 @@ class ClientSession:
         would then spin, and an idle client would fetch more often. So a connection begins with a few early
         responses, and earns each further one with a response that has records.
         """
-        earned = min(self._early_responses + self.filled_fetches, MAX_EARLY_RESPONSES)
-        self._early_responses, self.filled_fetches = max(earned - 1, 0), 0
+        earned = min(self._early_responses + self.fetches_with_records, MAX_EARLY_RESPONSES)
+        self._early_responses, self.fetches_with_records = max(earned - 1, 0), 0
         return earned > 0
 
     def offset_listed(self, partition: tuple[bytes, int]) -> None:

@@ -621,7 +621,7 @@ class _DelayedFetch:
         assert slot is not None
         coalesced, fetched = self._coalesced, self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
-            self._connection.session.filled_fetches += fetched.size > 0
+            self._connection.session.fetches_with_records += fetched.size > 0
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
         elif coalesced is not None and coalesced.joined and fetched.is_enough and not fetched.is_urgent:
             self._coalesced = None

@@ -161,7 +161,7 @@ class FetchCoalescer:
         """Count the connections that get these results towards a linger, and towards early responses."""
         if fetched.size:
             for connection in connections:
-                connection.session.filled_fetches += 1
+                connection.session.fetches_with_records += 1
         if (partition := fetched.tailed_partition()) is not None:
             self.lingers.served(partition, connections)
 
