@@ -206,6 +206,7 @@ class BucketHistory:
         for topic in self._setup.workloads:
             asked = RestoreTopic(topic, "preview", validate_only=True)
             self._do(f"preview the restore of {topic}", partial(restores.restore_topic, own, asked))
+        self._is_stormy = True  # a whole point may need this fault to end, even if all others have
 
     def _fill_the_bucket(self) -> None:
         """A backlog grows beyond the bucket's room. Retention deletes each record after its upload."""

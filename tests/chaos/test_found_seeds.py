@@ -13,6 +13,7 @@ FOUND = [
     ("bucket", 1202),  # a former coordinator went on reporting that its repacking had failed
     ("bucket", 1424),  # the same
     ("bucket", 613197844),  # followers took the leadership from each other, to mend a range without records
+    ("bucket", 132210907),  # the story awaited its first whole point while a broker could never upload
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
     ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
