@@ -75,6 +75,12 @@ class OperatorClient(SimulatedClient):
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=TIMEOUT_MS)
         await self._insist(ApiKey.ELECT_LEADERS, request, lambda response: [response])
 
+    async def elect_unclean_leaders(self, partitions: Iterable[PartitionName]) -> None:
+        """Let any live replica lead each of these partitions, where it has no leader."""
+        named = [ElectLeadersRequest.TopicPartitions(topic, [index]) for topic, index in partitions]
+        request = ElectLeadersRequest(election_type=1, topic_partitions=named, timeout_ms=TIMEOUT_MS)
+        await self._insist(ApiKey.ELECT_LEADERS, request, lambda response: [response])
+
     async def configure(self, changes: Mapping[ConfigTarget, Mapping[str, str | None]]) -> None:
         """Set configurations; None deletes a key."""
         resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
