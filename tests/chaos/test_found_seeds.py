@@ -24,6 +24,7 @@ FOUND = [
     ("damage", 731074382),  # recovery guessed the start of an unsynced epoch within corrupt bytes
     ("damage", 1909214882),  # the check took a corrupt batch that recovery wrote again for an appended one
     ("damage", 132211232),  # nobody asked for the unclean election that an empty, moving partition needed
+    ("damage", 959673730),  # the check took deleted records for an intact copy
     ("disks", 1721813743),  # the check gave three rolls on a slow disk the time of one record
     ("operations", 3074669547),  # slow brokers were fenced while they opened a large topic's logs
     ("operations", 4185925511),  # each move of the autopilot reconfigured all replicas of its topic

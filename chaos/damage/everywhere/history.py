@@ -451,17 +451,19 @@ class EverywhereHistory(ScriptedCluster):
     def _give_up(self) -> None:
         """Give up the first range that `kraft topics discard-damaged` offers. The judge must agree."""
         name, answers = ReplicaName(TOPIC, bytes(16), 0), dict[int, ReplicaDamage]()
+        deleted_to = 0  # a replica that has lost its checkpoint may have damage in deleted records
         for broker in self._brokers:
             if (replica := self._replica_on(broker)) is None:
                 return
             answers[broker] = damage_of_replica(self._broker_context(broker), name, replica)
+            deleted_to = max(deleted_to, min(replica.log.start_offset, self._deletable_end()))
         state = self._partition
         partition = Partition(
             0, state.leader, state.leader_epoch, tuple(state.replicas), tuple(state.isr), ()
         )
         for lost in compare_replicas(TOPIC, partition, answers).lost[:1]:
             offsets, replica = range(lost.start_offset, lost.end_offset), self._replica_on(lost.broker)
-            if not self._judge.may_give_up(offsets.start, offsets.stop):
+            if offsets.stop > deleted_to and not self._judge.may_give_up(offsets.start, offsets.stop):
                 raise ViolationError(f"a discard is offered for {offsets}, which has an intact copy")
             self.trace.note("give up", lost.broker, offsets.start, offsets.stop)
             self._count("ranges given up")
