@@ -251,6 +251,12 @@ class PartitionCopy:
             if not self.is_compared:
                 self._compare(records)
                 return
+            if position.offset > max(start, self.replica.log.end_offset):
+                self.compare_again()  # a new leader of the source has records that the old one had deleted
+                return
+            if self._has_only_deleted_records and not self._end_deleted_transactions():
+                self._retry_at = now + DELETION_WAIT
+                return
             if position.offset == end:
                 yield from self._fill(end, now)
             # Kafka reads its high watermark first, so a response may have records beyond `end`.
@@ -307,12 +313,6 @@ class PartitionCopy:
         if may_lack_tombstones and not self._has_noted_missed_tombstones:
             self.fail(ProblemKind.MISSED_TOMBSTONES)
             return 0
-        if self._has_only_deleted_records and log.first_undecided() is not None:
-            # In a compacted source, the first batch may lie beyond the start.
-            yield from self._fill(min(first.base_offset, self._source_start), now)
-            if not self._end_deleted_transactions():
-                self._retry_at = now + DELETION_WAIT
-                return 0
         yield from self._fill(first.base_offset, now)
         batches = bytearray(records[: last_at + last.size])
         for at, header in run:
@@ -341,14 +341,14 @@ class PartitionCopy:
         """Delete the records before a gap, if a transaction is open there. Returns False until that is done.
 
         The transaction's marker may lie in the gap. The producer's next commit would then pass for that
-        marker, and show records that the source has aborted.
+        marker, and show records that the source has aborted. The deletion must precede the gap, since the
+        source's start can go back in a failover, and nothing would then call for it.
         """
         replica = self.replica
         forget_deleted_transactions(replica)
         if replica.log.first_undecided() is None:
             return True
-        if self.is_current and self._has_only_deleted_records:  # either may have changed between two steps
-            self._delete_before(replica.high_watermark)
+        self._delete_before(replica.high_watermark)
         return False
 
     def _delete_before(self, offset: int) -> None:

@@ -18,6 +18,7 @@ FOUND = [
     ("mirrors", 44),  # the same, in a copy of such a batch
     ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
     ("mirrors", 1931274355),  # a full disk ended an append, and the copy then named an earlier batch's epoch
+    ("mirrors", 959673792),  # a copy skipped a marker, and the source's start then went back
     ("cluster", 3227652840),  # the timer of an earlier fault healed a part of the trial's disconnect
     ("damage", 3227653673),  # a missing transaction index went unnoticed beside a shortened checksum
     ("damage", 613198196),  # a voter was removed, although another had come back without its log

@@ -127,11 +127,38 @@ def test_no_later_commit_shows_the_records_of_a_transaction_that_ended_in_a_gap(
     bench.copy.out_of_range(2, first + 1, bench.now)
     later = batch(first, b"next", transactional=True, **PRODUCER | {"base_sequence": 1})
     bench.answer(later, end=first + 1, start=2)
-    assert bench.replica.log.end_offset == 2  # until the start has followed
+    assert bench.replica.log.end_offset == 1  # until the open transaction is deleted
+    for records in (later, later, b""):
+        bench.replicate()
+        bench.answer(records, end=first + 1, start=2)
+    assert (bench.replica.log.start_offset, bench.replica.log.first_undecided()) == (2, first)
+
+
+def _copy_whose_source_has_deleted_a_marker():
+    bench = Mirrored()
+    bench.answer(batch(0, b"aborted at offset 1", transactional=True, **PRODUCER), end=1)
+    bench.replicate()
+    bench.copy.out_of_range(2, 2, bench.now)
+    return bench
+
+
+def test_a_skipped_marker_leaves_no_open_transaction_when_the_sources_start_goes_back():
+    """The source's next leader has not learned of the deletion."""
+    bench = _copy_whose_source_has_deleted_a_marker()
+    for _ in range(2):
+        bench.answer(b"", end=2, start=2)
+    assert bench.skipped == [range(1, 2)]
     for _ in range(2):
         bench.replicate()
-        bench.answer(later, end=first + 1, start=2)
-    assert (bench.replica.log.start_offset, bench.replica.log.first_undecided()) == (2, first)
+        bench.answer(b"", end=2, start=0)
+    assert [bench.partition(broker).log.first_undecided() for broker in (1, 2, 3)] == [None] * 3
+
+
+def test_a_copy_skips_nothing_that_the_source_has_again():
+    bench = _copy_whose_source_has_deleted_a_marker()
+    assert bench.copy.position(bench.now).offset == 2
+    bench.answer(b"", end=2, start=0)
+    assert (bench.replica.log.end_offset, bench.copy.position(bench.now).offset) == (1, 0)
 
 
 def test_only_a_promotion_resets_the_producers():
