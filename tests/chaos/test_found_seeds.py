@@ -38,6 +38,7 @@ FOUND = [
     ("soak", 61203213),  # the share coordinator remembered the keys of deleted queues
     ("soak", 1427047301),  # both ends of a stream kept an old fetch, with all its partitions
     ("soak", 846579681),  # caches and the broker's start kept outdated metadata images
+    ("windows", 3079348027),  # a sync spun while an earlier sync of its log awaited a write-back
 ]
 
 

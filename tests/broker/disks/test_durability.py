@@ -454,6 +454,33 @@ async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() 
         await both
 
 
+async def test_a_sync_in_another_lane_sleeps_while_the_earlier_sync_awaits_a_write_back() -> None:
+    goes_on = threading.Event()
+
+    class Storage(MemoryStorage):
+        def write_back(self, *_: Any, **__: bool) -> None:
+            goes_on.wait()
+
+    broker = Broker(Storage(random.Random(1)))
+    partition, syncs = broker.host("here", 1), broker.durability.syncs
+    ranges = [DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)]
+    both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
+    try:
+        await asyncio.sleep(0)
+        await syncs.until_synced()
+        partition.configure(ReplicationSettings(sync_before_acknowledging=True))
+        later = asyncio.create_task(syncs.sync([partition]))
+        await asyncio.sleep(0)
+        awaited = later._fut_waiter
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert not awaited.done()
+    finally:
+        goes_on.set()
+        await both
+    await later
+
+
 async def test_a_restarted_broker_does_not_wait_a_whole_interval_for_retention(monkeypatch) -> None:
     monkeypatch.setattr("kraft.server.broker.disks.durability.FIRST_EXPIRY_CHECK", 0.0)
     broker = Broker(retention=NEVER)

@@ -54,6 +54,13 @@ class SyncLane(NamedTuple):
     """Whether acknowledgements wait for the sync."""
 
 
+class _RunningSync(NamedTuple):
+    """A sync that has yet to count. Its thread may have finished, and a write-back may still hold it up."""
+
+    logs: frozenset[LocalReplica]
+    has_ended: asyncio.Event
+
+
 def lane_of(replica: LocalReplica) -> SyncLane:
     """The lane of a log's next sync."""
     return SyncLane(parent_of(replica.log.directory), replica.settings.sync_before_acknowledging)
@@ -78,7 +85,7 @@ class LogSyncs:
         self._on_synced = on_synced
         self._on_failure = on_failure
         self._lanes: dict[SyncLane, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
+        self._in_flight: dict[asyncio.Future[None], _RunningSync] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and syncs of changes, with the directories of their logs."""
         self.changes = ChangeRunner(replicas, directories, stalls, self._sync_for_change, on_failure)
@@ -173,9 +180,9 @@ class LogSyncs:
         while partitions:
             # A log may have changed its lane while it was being synced.
             while running := [
-                sync for sync, logs in self._in_flight.items() if not logs.isdisjoint(partitions)
+                sync for sync in self._in_flight.values() if not sync.logs.isdisjoint(partitions)
             ]:
-                await asyncio.wait(running)
+                await running[0].has_ended.wait()
             path = parent_of(partitions[0].log.directory)
             here = [each for each in partitions if parent_of(each.log.directory) == path]
             elsewhere = [each for each in partitions if parent_of(each.log.directory) != path]
@@ -207,14 +214,14 @@ class LogSyncs:
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
         syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
-        self._in_flight[syncing] = frozenset(ends)
+        self._in_flight[syncing] = _RunningSync(frozenset(ends), asyncio.Event())
         try:
             await self._await_sync(syncing)
             for writing, logs in tuple(self._failure_takers.items()):
                 if any(each.log.directory in logs for each in ends):
                     await self._await_sync(writing)
         finally:
-            del self._in_flight[syncing]
+            self._in_flight.pop(syncing).has_ended.set()
         for fetcher in self._replicas.synced(ends, self._clock.monotonic()):
             self._on_synced(fetcher)
 
