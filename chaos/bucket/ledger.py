@@ -189,11 +189,18 @@ class PartitionLedger:
         """Check that a replica has deleted and compacted only what it may."""
         log = replica.log
         self.check_start(log.start_offset, now_ms, replica)
-        touched = max(log.local_start_offset, log.compaction.compacted_to)
-        if touched > max(self.released, self.trimmed) and self.topic != SHARE_GROUP_STATE:
+        released = max(self.released, self.trimmed)
+        touched = max(log.local_start_offset, log.compaction.cleaned_to)
+        if (purged_to := log.compaction.purged_to) > released and not self._has_all(log, released, purged_to):
+            touched = max(touched, purged_to)
+        if touched > released and self.topic != SHARE_GROUP_STATE:
             raise ViolationError(
                 f"{self.released} is uploaded, and {replica!r} has deleted or compacted up to {touched}"
             )
+
+    def _has_all(self, log: Log, start: int, end: int) -> bool:
+        """Whether a log has each committed batch of a range. A repair marks all that it copies as purged."""
+        return set(self.last.between(start, end)) <= set(local_batches(log, start, end))
 
     def uploaded(self, branch: Branch, remote: RemoteLog) -> None:
         """Take the remote log of a committed catalog."""
