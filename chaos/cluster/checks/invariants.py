@@ -272,8 +272,11 @@ class ReplicationInvariants:
         end = partition.high_watermark
         if end in (shadow.high_watermark, 0) or (_is_pruned(partition) and end == partition.log.start_offset):
             return
-        batch = shadow.ending_at(end)
-        if end > truth.end or batch is None or batch != truth.batches[truth.holding(end - 1)]:
+        # A leader's high watermark is at least its log start, which may lie inside a batch. A follower
+        # takes that high watermark before its own start has moved.
+        batch = shadow.holding(end - 1)
+        is_boundary = batch is not None and (batch.next_offset == end or end <= truth.pruned_to)
+        if end > truth.end or not is_boundary or batch != truth.batches[truth.holding(end - 1)]:
             raise ViolationError(f"{broker_id} wrongly treats {batch} as committed: {partition!r}")
 
     def _check_complete(self, key: TopicIdPartition) -> None:

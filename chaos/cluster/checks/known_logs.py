@@ -99,12 +99,10 @@ class Shadow:
         self.epochs = {batch.base: batch.epoch for batch in pruned}
         self.end = pruned[-1].next_offset
 
-    def ending_at(self, offset: int) -> KnownBatch | None:
-        """The batch that ends at `offset`."""
-        number = bisect_right(self.batches, offset, key=lambda batch: batch.next_offset) - 1
-        if number >= 0 and self.batches[number].next_offset == offset:
-            return self.batches[number]
-        return None
+    def holding(self, offset: int) -> KnownBatch | None:
+        """The batch that holds `offset`."""
+        number = bisect_right(self.batches, offset, key=lambda batch: batch.next_offset)
+        return self.batches[number] if number < len(self.batches) else None
 
 
 class Truth:
