@@ -78,12 +78,12 @@ $(VENV)/kafka-python-2: $(RUNTIME)
 
 # Only mutmut's operators are used. Its command needs a newer click than Faust allows.
 $(VENV)/mutmut: $(RUNTIME)
-	$(PIP) --upgrade --no-deps --target $@ mutmut==3.8.1 libcst==1.10.0
+	$(PIP) --upgrade --no-deps --target $@ mutmut==3.10.0 libcst==1.10.0
 	touch $@
 
 # The readers of Iceberg tables include DuckDB with its extensions, whose packages hold DuckDB at their version.
 $(VENV)/duckdb-reader: $(RUNTIME)
-	$(PIP) --upgrade --target $@ $(foreach name,avro httpfs iceberg,duckdb-extension-$(name)==1.5.5)
+	$(PIP) --upgrade --target $@ $(foreach name,avro httpfs iceberg,duckdb-extension-$(name)==2.0.0)
 	touch $@
 
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
@@ -98,11 +98,11 @@ tools: $(WITH)dev $(VENV)/kafka-python-2
 
 # Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
 # lowest versions of the runtime dependencies, and the newest tools that go with them.
-RESOLVE := $(BIN)/python -m uv pip compile pyproject.toml --quiet --upgrade --universal --python-version 3.11 \
+RESOLVE := $(BIN)/python -m uv pip compile pyproject.toml --quiet --upgrade --universal --python-version 3.14 \
 	--all-extras --no-emit-index-url --no-emit-find-links --no-annotate --custom-compile-command "make lock"
 
 $(BIN)/uv: $(RUNTIME)
-	$(PIP) uv==0.14.0
+	$(PIP) uv==0.14.1
 	touch $@
 
 lock: $(BIN)/uv
