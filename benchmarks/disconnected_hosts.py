@@ -188,7 +188,7 @@ def create(topic: str) -> None:
     def is_ready() -> bool:
         try:
             partition = admin.list_topics(timeout=5).topics[topic].partitions[0]
-        except (KafkaException, KeyError):
+        except KafkaException, KeyError:
             return False
         return bool(partition.leader == 1 and len(partition.isrs) == len(HOSTS))
 

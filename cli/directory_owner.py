@@ -52,7 +52,7 @@ def owner_of(directory: str) -> Owner | None:
     """
     try:
         meta = _content(Path(directory, META_PROPERTIES))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     try:
         return Owner.NODE if _LEVEL in meta else _owner_by_files(Path(directory), meta)
@@ -89,7 +89,7 @@ def _files_of_logs(directory: Path, names: list[str]) -> Iterator[Path]:
 def _names_in(folder: Path) -> list[str]:
     try:
         return os.listdir(folder)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 

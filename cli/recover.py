@@ -106,7 +106,7 @@ def _recover(config: NodeConfig, own: Voter, *, execute: bool) -> list[str]:
 def _answers(voter: Voter) -> bool:
     try:
         socket.create_connection(voter.address, _CONNECT_TIMEOUT).close()
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     return True
 

@@ -79,7 +79,7 @@ class RestoreStart:
             return
         try:
             self._choice = replace(msgspec.json.decode(self._path.read_bytes(), type=_Choice), warnings=())
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             raise FormatError(
                 f"{used or start.directory}: has data, and a restore needs empty directories. "
                 "Choose another directory, or leave out --restore."

@@ -129,6 +129,6 @@ def decode_checkpoint(value: bytes) -> Checkpoint | None:
     try:
         version, end = _HEADER.unpack_from(value)
         distances = _DISTANCE.iter_unpack(zlib.decompress(value[_HEADER.size :]))
-    except (struct.error, zlib.error):
+    except struct.error, zlib.error:
         return None
     return Checkpoint(end, accumulate(each for (each,) in distances)) if version == _VERSION else None

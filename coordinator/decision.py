@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
-from typing import Any, Final, Generic, Protocol, TypeVar, runtime_checkable
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
 from kafkawire.records import ControlType
-
-R_co = TypeVar("R_co", covariant=True)
 
 NO_TIMESTAMP: Final = -1
 NO_OFFSET: Final = -1
@@ -82,7 +80,7 @@ class DeferredReply(msgspec.Struct, frozen=True):
     reply: Any
 
 
-class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
+class ShardDecision[R](msgspec.Struct, frozen=True):
     """The records and the reply that result from a command.
 
     `reply` is sent when `records` and all earlier records are committed. A PendingReply is completed by the
@@ -95,7 +93,7 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     """
 
     records: tuple[LogRecord, ...]
-    reply: R_co | PendingReply
+    reply: R | PendingReply
     deferred_replies: tuple[DeferredReply, ...] = ()
     producer: TransactionOwner | None = None
     events: tuple[Any, ...] = ()

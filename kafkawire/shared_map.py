@@ -12,25 +12,20 @@ from __future__ import annotations
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 from itertools import chain, compress, repeat
 from operator import is_not
-from typing import Any, Final, Generic, TypeAlias, TypeVar, overload
-
-K = TypeVar("K")
-V = TypeVar("V")
-D = TypeVar("D")
-Label = TypeVar("Label")
+from typing import Any, Final, overload
 
 PAGE_SIZE: Final = 256
 """The most entries in a page of values."""
 _DIRECTORY_PAGES: Final = 256
 
-Pages: TypeAlias = dict[int, dict[K, V]]
+type Pages[K, V] = dict[int, dict[K, V]]
 """Pages by number, none of them empty. Only a `PageWriter` changes them, before they are published."""
 
 _EMPTY: Final[dict[Any, Any]] = {}
 _ABSENT: Final = object()
 
 
-class PageWriter(Generic[K, V]):
+class PageWriter[K, V]:
     """Changes a copy of some pages. Each page is copied once, at its first change."""
 
     __slots__ = ("_copied", "pages")
@@ -53,7 +48,7 @@ class PageWriter(Generic[K, V]):
         return page
 
 
-class SharedMap(Mapping[K, V]):
+class SharedMap[K, V](Mapping[K, V]):
     """An immutable mapping in the order of insertion. A `MapWriter` makes the next version.
 
     New keys fill the last page. A directory, whose pages are chosen by hash, has the page number of each key.
@@ -76,7 +71,7 @@ class SharedMap(Mapping[K, V]):
     @overload
     def get(self, key: K, /) -> V | None: ...
     @overload
-    def get(self, key: K, default: V | D, /) -> V | D: ...
+    def get[D](self, key: K, default: V | D, /) -> V | D: ...
     def get(self, key: K, default: object = None, /) -> object:
         number = self._directory.get(hash(key) % _DIRECTORY_PAGES, _EMPTY).get(key)
         return default if number is None else self._pages[number][key]
@@ -113,14 +108,14 @@ class SharedMap(Mapping[K, V]):
         return self._directory.get(hash(key) % _DIRECTORY_PAGES, _EMPTY)[key]
 
 
-class _Values(ValuesView[V]):
+class _Values[V](ValuesView[V]):
     _mapping: SharedMap[Any, V]
 
     def __iter__(self) -> Iterator[V]:
         return chain.from_iterable(map(dict.values, self._mapping._pages.values()))
 
 
-class _Items(ItemsView[K, V]):
+class _Items[K, V](ItemsView[K, V]):
     _mapping: SharedMap[K, V]
 
     def __iter__(self) -> Iterator[tuple[K, V]]:
@@ -130,7 +125,7 @@ class _Items(ItemsView[K, V]):
 EMPTY_MAP: Final[SharedMap[Any, Any]] = SharedMap()
 
 
-class MapWriter(Generic[K, V]):
+class MapWriter[K, V]:
     """Makes the next version of a map. Publish `result` only after the last change."""
 
     __slots__ = ("_directory", "_pages", "result")
@@ -188,7 +183,7 @@ class MapWriter(Generic[K, V]):
         return directory
 
 
-def keys_unlike(these: Mapping[K, object], those: Mapping[K, object]) -> list[K]:
+def keys_unlike[K](these: Mapping[K, object], those: Mapping[K, object]) -> list[K]:
     """The keys of `these` for which `those` lacks the identical value, in their order.
 
     Between two versions of a `SharedMap`, the cost follows the changed pages.
@@ -208,29 +203,29 @@ def keys_unlike(these: Mapping[K, object], those: Mapping[K, object]) -> list[K]
     return found
 
 
-def changed_keys(old: Mapping[K, object], new: Mapping[K, object]) -> list[K]:
+def changed_keys[K](old: Mapping[K, object], new: Mapping[K, object]) -> list[K]:
     """The keys that were added, removed, or given a value that is not equal."""
     changed = [key for key in keys_unlike(new, old) if old.get(key, _ABSENT) != new[key]]
     return changed + [key for key in keys_unlike(old, new) if key not in new]
 
 
-def _unlike(these: Mapping[K, object], those: Mapping[K, object]) -> Iterator[K]:
-    return compress(these, map(is_not, these.values(), map(those.get, these, repeat(_ABSENT))))
+def _unlike[K](these: Mapping[K, object], those: Mapping[K, object]) -> Iterator[K]:
+    return compress(these, map(is_not, these.values(), map(those.get, these, repeat(_ABSENT)), strict=False))
 
 
-Index: TypeAlias = dict[Label, Pages[K, V]]
+type Index[Label, K, V] = dict[Label, Pages[K, V]]
 """Some keys of a `SharedMap` under each label, with a value for each.
 
 A key lies on the page of the same number as in that map, so an index needs no directory of its own.
 """
 
 
-def entries_of(index: Index[Label, K, V], label: Label) -> Iterator[tuple[K, V]]:
+def entries_of[Label, K, V](index: Index[Label, K, V], label: Label) -> Iterator[tuple[K, V]]:
     """The keys under a label, with their values."""
     return chain.from_iterable(map(dict.items, index.get(label, _EMPTY).values()))
 
 
-class IndexWriter(Generic[Label, K, V]):
+class IndexWriter[Label, K, V]:
     """Makes the next version of an index. Publish `result` only after the last change."""
 
     __slots__ = ("_writers", "result")

@@ -23,17 +23,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
-T = TypeVar("T")
-Step = TypeVar("Step")
-Answer = TypeVar("Answer")
-
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """Work that pauses after each short piece, and waits for nothing."""
 
 
-class Done(Generic[T]):
+class Done[T]:
     """The end of some work, with the work's result."""
 
     __slots__ = ("result",)
@@ -43,9 +39,11 @@ class Done(Generic[T]):
 
 
 @overload
-def advance(steps: Generator[Step, Answer, T], answer: Answer | None = None) -> Step | Done[T]: ...
+def advance[Step, Answer, T](
+    steps: Generator[Step, Answer, T], answer: Answer | None = None
+) -> Step | Done[T]: ...
 @overload
-def advance(steps: Iterator[Step]) -> Step | Done[None]: ...
+def advance[Step](steps: Iterator[Step]) -> Step | Done[None]: ...
 def advance(steps: Any, answer: Any = None) -> Any:
     """Run the work up to its next step, or to its end. `answer` is the outcome of the previous step."""
     try:
@@ -54,7 +52,7 @@ def advance(steps: Any, answer: Any = None) -> Any:
         return Done(end.value)
 
 
-def interrupt(steps: Generator[Step, Any, T], error: BaseException) -> Step | Done[T]:
+def interrupt[Step, T](steps: Generator[Step, Any, T], error: BaseException) -> Step | Done[T]:
     """As `advance`, after a step that has failed. The work gets `error` at its `yield`."""
     try:
         return steps.throw(error)
@@ -62,7 +60,9 @@ def interrupt(steps: Generator[Step, Any, T], error: BaseException) -> Step | Do
         return Done(end.value)
 
 
-def run_to_end(steps: Generator[Step, Answer, T], take: Callable[[Step], Answer] | None = None) -> T:
+def run_to_end[Step, Answer, T](
+    steps: Generator[Step, Answer, T], take: Callable[[Step], Answer] | None = None
+) -> T:
     """Do all the work in this thread. `take` carries out each step, and returns the step's outcome."""
     step = advance(steps)
     while not isinstance(step, Done):
@@ -70,7 +70,7 @@ def run_to_end(steps: Generator[Step, Answer, T], take: Callable[[Step], Answer]
     return step.result
 
 
-def take_while(
+def take_while[Step, T](
     steps: Generator[Step, None, T], is_wanted: Callable[[], bool]
 ) -> Generator[Step, None, Done[T] | None]:
     """Pass on the steps, and ask `is_wanted` before each. Returns None if the work was given up."""

@@ -8,14 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import cache
 from struct import Struct, calcsize
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.apis import DECLARED_APIS, ApiKey
 from kafkawire.codec.declarations import Fixed
 from kafkawire.codec.layouts import Layout, layout_of
 from kafkawire.messages import decode_response, encode_response, response_class
-
-Payload = TypeVar("Payload")
 
 _FIELD: Final = "throttle_time_ms"
 _INT32: Final = Struct(">i")
@@ -28,7 +26,7 @@ def has_throttle_time(key: int, version: int) -> bool:
     return _FIELD in _layout(key, version).fields
 
 
-def with_throttle_time(
+def with_throttle_time[Payload](
     key: int, version: int, parts: Sequence[bytes | Payload], throttle_ms: int
 ) -> Sequence[bytes | Payload]:
     """The parts of a frame with the throttle time. A response without the field stays as it is."""

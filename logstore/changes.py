@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import IntEnum
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from logstore.busy import Busy
 from logstore.disk.files import write_whole
@@ -30,10 +30,8 @@ from logstore.invariants import violated
 from logstore.segments.segment_files import FileSync
 from logstore.steps import BlockingCall
 
-T = TypeVar("T")
 
-
-class FileWork(BlockingCall[T]):
+class FileWork[T](BlockingCall[T]):
     """Creates, writes, renames or removes files. A busy disk can hold each of those calls for seconds."""
 
     __slots__ = ("_queue", "is_small_append")
@@ -168,7 +166,9 @@ class ChangeQueue:
 
     # Parts of changes.
 
-    def in_thread(self, work: Callable[[], T], *, is_small_append: bool = False) -> Generator[Job, None, T]:
+    def in_thread[T](
+        self, work: Callable[[], T], *, is_small_append: bool = False
+    ) -> Generator[Job, None, T]:
         """Run `work` as a job, and return its result. Raises the errors of `work`."""
         job = FileWork(work, self, is_small_append)
         yield job

@@ -50,7 +50,7 @@ class EpochCache:
 
     @property
     def entries(self) -> list[EpochStart]:
-        return list(map(EpochStart, self._epochs, self._starts))
+        return list(map(EpochStart, self._epochs, self._starts, strict=False))
 
     def is_new(self, epoch: int, start_offset: int) -> bool:
         """Whether `assign` would keep all present entries, and add one."""
@@ -119,7 +119,7 @@ class EpochCache:
         """The first `most` epochs that begin in [start, end)."""
         first = bisect_left(self._starts, start)
         stop = min(bisect_left(self._starts, end), first + most)
-        return list(map(EpochStart, self._epochs[first:stop], self._starts[first:stop]))
+        return list(map(EpochStart, self._epochs[first:stop], self._starts[first:stop], strict=False))
 
     def truncate_end(self, offset: int) -> bool:
         """Forget the epochs that began at or past `offset`; True if there were any."""

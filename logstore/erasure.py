@@ -11,7 +11,7 @@ leader epochs, producers and transactions from it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kafkawire.records import BatchHeader
 from logstore.compaction.batch_cleaning import without_records_below
@@ -23,8 +23,6 @@ from logstore.rolling import roll
 from logstore.segments.segment import Segment
 from logstore.segments.walk import LogFacts
 from logstore.steps import LogSteps, guarded
-
-T = TypeVar("T")
 
 
 class Deadline(NamedTuple):
@@ -101,7 +99,7 @@ class Erasure:
         content.erased_to = start
         yield from content.sync_names()
 
-    def _unless_changed(self, segment: Segment, steps: LogSteps[T]) -> LogSteps[T]:
+    def _unless_changed[T](self, segment: Segment, steps: LogSteps[T]) -> LogSteps[T]:
         content, layout = self._content, self._layout
 
         def check() -> None:

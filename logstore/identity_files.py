@@ -8,13 +8,11 @@ was made on purpose, by a node or an operator. So was the removal of the file.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from crc32c import crc32c
 
 from logstore.disk.storage import Storage, StorageError
-
-T = TypeVar("T")
 
 COPY: Final = ".copy"
 
@@ -33,7 +31,7 @@ def intact_text(text: str, copy: str | None, parse: Callable[[str], object]) -> 
         parse(text)
     except ValueError:
         return copied
-    is_flipped = len(text) == len(copied) and sum(map(str.__ne__, text, copied)) == 1
+    is_flipped = len(text) == len(copied) and sum(map(str.__ne__, text, copied, strict=True)) == 1
     is_truncated = copied.startswith(text)
     return copied if is_flipped or is_truncated else text
 
@@ -46,7 +44,7 @@ def read_copy(storage: Storage, path: str) -> str | None:
         return None
 
 
-def read_identity(storage: Storage, path: str, parse: Callable[[str], T]) -> T | None:
+def read_identity[T](storage: Storage, path: str, parse: Callable[[str], T]) -> T | None:
     """The parsed file or its copy; None if the file is missing. Raises StorageError, ValueError."""
     text = storage.read_text(path)
     return None if text is None else parse(intact_text(text, read_copy(storage, path), parse))

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kafkawire.errors import KafkaError
 from kafkawire.steps import Done, advance, run_to_end, take_while
@@ -25,10 +25,8 @@ from logstore.busy import Busy
 from logstore.disk.storage import StorageError
 from logstore.invariants import violated
 
-T = TypeVar("T")
 
-
-class ThreadWork(Generic[T]):
+class ThreadWork[T]:
     """Work for a thread to call once, before reading `result`.
 
     `size` is its disk traffic in bytes. `is_short` means that the work is quick on a healthy disk.
@@ -62,13 +60,13 @@ class ThreadWork(Generic[T]):
         return self._result[0]
 
 
-class BlockingCall(ThreadWork[T]):
+class BlockingCall[T](ThreadWork[T]):
     """Work that changes files, or that uses a file or buffer which its caller frees afterwards."""
 
     __slots__ = ()
 
 
-class BlockingRead(ThreadWork[T]):
+class BlockingRead[T](ThreadWork[T]):
     """Work that only reads, and keeps its file open itself. A shell that stops need not wait for the work."""
 
     __slots__ = ()
@@ -94,10 +92,10 @@ class RemoteLoad(ABC):
 
 
 LogStep = BlockingCall[Any] | BlockingRead[Any] | RemoteLoad | Busy | None
-LogSteps = Generator[LogStep, None, T]
+type LogSteps[T] = Generator[LogStep, None, T]
 
 
-def run(steps: LogSteps[T]) -> T:
+def run[T](steps: LogSteps[T]) -> T:
     """Take all steps at once, in this thread."""
     return run_to_end(steps, _take_here)
 
@@ -111,14 +109,14 @@ def _take_here(step: LogStep) -> None:
         step()
 
 
-def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
+def in_thread[T](work: Callable[[], T], size: int = 0) -> LogSteps[T]:
     """One step that runs `work` in a thread (see `BlockingCall`), and returns its result."""
     call = BlockingCall(work, size)
     yield call
     return call.result
 
 
-def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
+def guarded[T](steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
     """Call `check` before each step. If it raises, the steps are closed."""
 
     def passes() -> bool:
@@ -130,7 +128,7 @@ def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
     return done.result
 
 
-def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
+def together[T](works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
     """Run several generators in lockstep, with one step for all their work in threads; return their results.
 
     Closing this generator closes all of them.

@@ -8,9 +8,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 FIRST_EXPIRY_CHECK = 30.0
 """The most seconds from the loading of logs or of a coordinator's shard to the first check for expiry.
@@ -22,7 +19,7 @@ _SLACK = 64
 _CORRECTED_AHEAD = 64
 
 
-class Timers(Generic[K]):
+class Timers[K: Hashable]:
     """Deadlines by key, in the unit of time that the owner chooses.
 
     Postponing only updates a dictionary; the heap is corrected when the old time arrives. `earliest` may

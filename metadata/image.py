@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
-from typing import Final, NamedTuple, TypeVar, overload
+from typing import Final, NamedTuple, overload
 from uuid import UUID
 
 import msgspec
@@ -52,8 +52,6 @@ from metadata.topic_image import TRANSACTION_STATE as TRANSACTION_STATE
 from metadata.topic_image import PartitionImage as PartitionImage
 from metadata.topic_image import TopicImage as TopicImage
 from metadata.topic_index import EMPTY_INDEX, BrokerLoad, Label, TopicIndex, TopicIndexWriter, Trait
-
-D = TypeVar("D")
 
 NO_METADATA_ID: Final = UUID(int=0)
 """The id of metadata logs that predate metadata ids."""
@@ -174,7 +172,7 @@ class _TopicsById(Mapping[UUID, TopicImage]):
     @overload
     def get(self, topic_id: UUID, /) -> TopicImage | None: ...
     @overload
-    def get(self, topic_id: UUID, default: TopicImage | D, /) -> TopicImage | D: ...
+    def get[D](self, topic_id: UUID, default: TopicImage | D, /) -> TopicImage | D: ...
     def get(self, topic_id: UUID, default: object = None, /) -> object:
         name = self.names.get(topic_id.int)
         return default if name is None else self._by_name[name]

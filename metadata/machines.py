@@ -8,11 +8,10 @@ both brokers, but never has both in its target or in its ISR (`replica_moves.py`
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeAlias
 
 from metadata.image import BrokerImage
 
-Registered: TypeAlias = Mapping[int, BrokerImage]
+Registered = Mapping[int, BrokerImage]
 
 
 def machine_of(brokers: Registered, broker_id: int) -> int:

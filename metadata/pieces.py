@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import cache
 from types import NoneType
-from typing import Any, Final, TypeAlias, TypeVar, cast, get_args, get_origin, get_type_hints
+from typing import Any, Final, cast, get_args, get_origin, get_type_hints
 
 import cbor2
 import msgspec
@@ -21,8 +21,7 @@ from msgspec.structs import astuple
 from kafkawire.steps import Steps
 from metadata.serde import MalformedError, from_wire, load_cbor, to_wire
 
-T = TypeVar("T")
-PieceTree: TypeAlias = "bytes | list[PieceTree] | dict[str, PieceTree]"
+type PieceTree = bytes | list[PieceTree] | dict[str, PieceTree]
 
 VALUES_PER_PIECE: Final = 1000
 """Fields and items, at any depth, that fill a piece. Coding them takes about a millisecond."""
@@ -39,7 +38,7 @@ def to_pieces(value: msgspec.Struct) -> Steps[dict[str, PieceTree]]:
     return _cut_fields(type(value), value)
 
 
-def from_pieces(cls: type[T], tree: object) -> Steps[T]:
+def from_pieces[T](cls: type[T], tree: object) -> Steps[T]:
     """Decode a struct, one piece in each step. Ignores unknown fields. Raises MalformedError."""
     return cast(T, (yield from _join(cls, tree)))
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum, IntEnum
 from types import MappingProxyType
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 from uuid import UUID
 
 import msgspec
@@ -765,7 +765,7 @@ class NoOpRecord(msgspec.Struct, frozen=True):
     outcome: CommandOutcome | None = None
 
 
-MetadataRecord: TypeAlias = (
+MetadataRecord = (
     RegisterBrokerRecord
     | UnregisterBrokerRecord
     | TopicRecord

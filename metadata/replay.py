@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import repeat
-from typing import Final, Generic, TypeVar, assert_never
+from typing import Final, assert_never
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -76,9 +76,6 @@ from metadata.records import (
 REMEMBERED_DELETIONS: Final = 1000
 """The limit of `MetadataImage.deleted_topics`."""
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 
 def replay(image: MetadataImage, records: Sequence[MetadataRecord], first_offset: int) -> MetadataImage:
     """Apply `records`, which start at `first_offset`, and return the new image.
@@ -147,11 +144,11 @@ def _new_partition(
     )
 
 
-def _or(value: V | None, otherwise: V) -> V:
+def _or[V](value: V | None, otherwise: V) -> V:
     return otherwise if value is None else value
 
 
-class _Lazy(Generic[K, V]):
+class _Lazy[K, V]:
     """A small mapping, which is copied whole at its first change. Large mappings have a `MapWriter`."""
 
     __slots__ = ("_copied", "_values")
@@ -512,7 +509,7 @@ class _Draft:
     def _add_partitions(self, record: PartitionsRecord) -> None:
         """Add partitions. Partitions in the same state share one image, so thousands are cheap."""
         unclean, offline = record.unclean_elrs or repeat(()), record.offline_replicas or repeat(())
-        states = list(map(_new_partition, record.states, unclean, offline))
+        states = list(map(_new_partition, record.states, unclean, offline, strict=False))
         begin = 0
         for topic_id, first, count in zip(record.topics, record.firsts, record.counts, strict=True):
             present = self._topics.partitions(topic_id)

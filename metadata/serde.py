@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import cache
 from io import BytesIO
-from typing import Any, Final, NamedTuple, TypeVar, Union, cast, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, Union, cast, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 import cbor2
@@ -23,8 +23,6 @@ from msgspec.structs import fields
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.levels import CLUSTER_VERSION, FIRST_STATED_LEVEL, NEWEST_LEVEL, too_new
 from metadata.records import RECORD_TYPES, FeatureLevelRecord, MetadataRecord
-
-T = TypeVar("T")
 
 MAX_RECORD_BYTES: Final = 1 << 20
 """The longest encoded record that is accepted."""
@@ -70,7 +68,7 @@ def to_wire(value: Any, declared: object = None) -> Any:
     return _codec_of(declared or type(value)).dump(value)
 
 
-def from_wire(cls: type[T], value: Any) -> T:
+def from_wire[T](cls: type[T], value: Any) -> T:
     """Convert the decoded CBOR `value` to the struct `cls`.
 
     Raises MalformedError for a missing field or a wrong type.
@@ -301,7 +299,7 @@ def _struct_codec(cls: type[msgspec.Struct]) -> _Codec:
     def load(value: Any) -> Any:
         try:
             return msgspec.convert(value, cls)  # many times faster, but knows fewer defaults
-        except (msgspec.ValidationError, ValueError, TypeError, RecursionError, OverflowError):
+        except msgspec.ValidationError, ValueError, TypeError, RecursionError, OverflowError:
             return load_by_field(value)
 
     def load_by_field(value: Any) -> Any:

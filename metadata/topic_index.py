@@ -11,7 +11,7 @@ from enum import Enum, auto
 from functools import lru_cache
 from itertools import compress, count
 from operator import is_not
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from kafkawire.shared_map import Index, IndexWriter
 from metadata.records import NO_LEADER
@@ -38,7 +38,7 @@ class WithElr(NamedTuple):
     in_sync: int
 
 
-Label: TypeAlias = int | Trait | WithElr
+Label = int | Trait | WithElr
 """The id of a broker that holds a replica, or a state."""
 
 
@@ -74,7 +74,7 @@ def replaced_numbers(old: TopicImage, new: TopicImage) -> Iterator[int]:
 
     Often one of ten thousand partitions has changed, so the others must be cheap.
     """
-    return compress(count(), map(is_not, old.partitions, new.partitions))
+    return compress(count(), map(is_not, old.partitions, new.partitions, strict=False))
 
 
 def _preferred(partition: PartitionImage) -> int:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from math import inf
-from typing import Final, Generic, TypeVar
-
-P = TypeVar("P")
+from typing import Final
 
 IN_USE_FOR: Final = 10.0
 """Seconds after its last append for which a partition counts as in use."""
 
 
-class PartitionActivity(Generic[P]):
+class PartitionActivity[P]:
     """The activity of one partition; `awake` has the broker's partitions that are checked.
 
     An *idle check* is a periodic check that finds nothing to do. Its partition leaves `awake`, and costs

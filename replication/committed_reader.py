@@ -33,7 +33,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, headers, read_header
@@ -45,8 +45,6 @@ from replication.partition import LocalReplica
 
 if TYPE_CHECKING:
     from logstore.remote.reads.reader import RemoteReader
-
-T = TypeVar("T")
 
 
 class Batch(NamedTuple):
@@ -94,7 +92,7 @@ class CommittedReader:
         """The batches from `offset` on, and at least one if there is one. `up_to` defaults to `end`."""
         return self.in_steps(partial(self.batches_at, offset, max_bytes, up_to=up_to))
 
-    def in_steps(self, read: Callable[[], T]) -> LogSteps[T]:
+    def in_steps[T](self, read: Callable[[], T]) -> LogSteps[T]:
         """Repeat `read` until it has a result, with a step for each load. `read` uses the methods below."""
         return guarded(self._replica.log.loads.in_steps(read), self.check_role)
 
@@ -125,7 +123,7 @@ class CommittedReader:
 
     # -- reads within one step, which belong inside `in_steps` or `attempt` -----------------------
 
-    def attempt(self, name: Hashable, read: Callable[[], T]) -> T | Load:
+    def attempt[T](self, name: Hashable, read: Callable[[], T]) -> T | Load:
         """Try `read` once, for a caller that waits for the load by itself. See `Loads.attempt`."""
         return self._replica.log.loads.attempt(name, read)
 

@@ -29,20 +29,20 @@ source's producers (see `replication.mirrors.holds`).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from logstore.log import Origin
 from metadata.image import PartitionImage
 from replication.leader import LeaderRole
 
-Replica = TypeVar("Replica")
-"""Always `LocalReplica`, whose module imports this one."""
-
 NO_LIMIT: Final = 2**63 - 1
 
 
-class Hold(Generic[Replica]):
-    """One reason to restrain a replica. Each method allows everything unless a subclass overrides it."""
+class Hold[Replica]:
+    """One reason to restrain a replica. Each method allows everything unless a subclass overrides it.
+
+    `Replica` is always `LocalReplica`, whose module imports this one.
+    """
 
     checks_appends = False
     """Whether `check_append` is called. Other holds cost an append nothing."""
@@ -84,7 +84,7 @@ class Hold(Generic[Replica]):
         """Check deadlines, for as long as the replica is active."""
 
 
-class RetentionHold(Hold[Replica]):
+class RetentionHold[Replica](Hold[Replica]):
     """Keeps the records from `offset` on."""
 
     def __init__(self, name: str, offset: int) -> None:
@@ -96,7 +96,7 @@ class RetentionHold(Hold[Replica]):
         return self.offset
 
 
-class CommitHold(Hold[Replica]):
+class CommitHold[Replica](Hold[Replica]):
     """Keeps high watermarks from rising. Appends go on.
 
     After the release, the hold's owner must call `LocalReplica.resume_commits` for the `waiting` replicas.
@@ -108,7 +108,7 @@ class CommitHold(Hold[Replica]):
         """The leaders that could have committed records."""
 
 
-class Holds(Generic[Replica]):
+class Holds[Replica]:
     """The holds on one replica, or on all replicas of a broker. A broker's holds can only stop commits."""
 
     __slots__ = ("all", "on_appends", "on_commits")

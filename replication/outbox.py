@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from kafkawire.aliases import TopicIdPartition
 from logstore.log import Log, LogSlice
@@ -14,8 +14,6 @@ from replication.holds import Holds
 if TYPE_CHECKING:
     from logstore.remote.reads.reader import RemoteReader
 
-P = TypeVar("P")
-
 
 def _ignore(*arguments: object) -> None:
     """Do nothing; also the default for logs without checkpoints."""
@@ -25,7 +23,7 @@ def _without_bucket(*_: object) -> RemoteReader:
     raise catalog_not_loaded()
 
 
-class PendingWork(Generic[P]):
+class PendingWork[P]:
     """The work that replicas leave for the shell, and the services that the shell gives them.
 
     The work is the ISR changes to send, the logs to sync, and the `awake` replicas, which may have

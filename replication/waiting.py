@@ -3,35 +3,32 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
 from kafkawire.errors import ErrorCode
 
-P = TypeVar("P")
-P_contra = TypeVar("P_contra", contravariant=True)
 
-
-class DelayedProduce(Protocol[P_contra]):
+class DelayedProduce[P](Protocol):
     """A produce request that waits on one partition. It is called exactly once, with NONE or an error."""
 
-    def acknowledged(self, partition: P_contra, error: ErrorCode) -> None: ...
+    def acknowledged(self, partition: P, error: ErrorCode) -> None: ...
 
 
-class Watcher(Protocol[P_contra]):
+class Watcher[P](Protocol):
     """Gets notified when a partition may have new records or a new role."""
 
-    def notify(self, partition: P_contra) -> None: ...
+    def notify(self, partition: P) -> None: ...
 
 
-class _Wait(msgspec.Struct, Generic[P], frozen=True):
+class _Wait[P](msgspec.Struct, frozen=True):
     offset: int
     deadline: float
     waiter: DelayedProduce[P]
 
 
-class ProducePurgatory(Generic[P]):
+class ProducePurgatory[P]:
     """Waiting produce requests in append order. The high watermark releases them from the front."""
 
     __slots__ = ("_waits",)

@@ -11,14 +11,13 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.testing.observer import Observer
 
-T = TypeVar("T")
 Errors = tuple[type[BaseException], ...]
 
 PATIENCE = 120.0
@@ -27,7 +26,7 @@ PATIENCE = 120.0
 FAILED_REQUESTS: Errors = (KafkaError, *CONNECTION_FAILURES)
 
 
-async def until(
+async def until[T](
     look: Callable[[], Awaitable[T] | T], holds: Callable[[T], object] = bool, *, despite: Errors = ()
 ) -> T:
     """Wait without blocking the event loop. `look` may return an awaitable."""
@@ -50,7 +49,7 @@ async def until(
         raise AssertionError(_report(look, holds, seen)) from error
 
 
-def eventually(look: Callable[[], T], holds: Callable[[T], object] = bool, *, despite: Errors = ()) -> T:
+def eventually[T](look: Callable[[], T], holds: Callable[[T], object] = bool, *, despite: Errors = ()) -> T:
     """Wait in a test that has no event loop."""
     __tracebackhide__ = True
     began = time.monotonic()
@@ -84,7 +83,7 @@ def _report(look: Callable[..., Any], holds: Callable[..., Any], seen: object) -
 def _source(function: Callable[..., Any]) -> str:
     try:
         return inspect.getsource(function).rstrip()
-    except (OSError, TypeError):  # a partial, or a built-in function
+    except OSError, TypeError:  # a partial, or a built-in function
         return repr(function)
 
 

@@ -122,10 +122,10 @@ def _requests(cluster: LocalCluster) -> list[Figure]:
     while time.monotonic() < end:
         clients.produce(bootstrap, "quiet", load, QUIET_PARTITIONS, enable_idempotence=True)
         time.sleep(max(0, min(INTERVAL / 3, end - time.monotonic())))
-    busy = max(map(sub, _request_counts(cluster), before))
+    busy = max(map(sub, _request_counts(cluster), before, strict=True))
     before = settled_counts()
     time.sleep(INTERVAL)
-    idle = max(map(sub, _request_counts(cluster), before)) * 60 / INTERVAL
+    idle = max(map(sub, _request_counts(cluster), before, strict=True)) * 60 / INTERVAL
     title = f"{QUIET_PARTITIONS:,} partitions with little traffic"
     return [
         Figure(f"backup, {title}: requests of a broker", busy, "a minute"),

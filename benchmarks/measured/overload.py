@@ -87,7 +87,7 @@ class Crowd:
                     awaited -= 1
                 else:
                     writer.write(request)
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             self.codes[-1] += awaited
         finally:
             writer.close()

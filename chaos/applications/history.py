@@ -7,7 +7,6 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import TypeVar
 
 from chaos.applications.faults import TEST_MACHINE, ApplicationFaults, draw_intervals
 from chaos.applications.processes import ApplicationLoop, Environment, Service
@@ -28,8 +27,6 @@ from kraft.server.broker.cluster.isolation import isolation_timeout
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.testing.virtual.simulation import Simulation, SimulationOptions
 
-K = TypeVar("K")
-V = TypeVar("V")
 Main = Callable[[Simulation], Awaitable[object]]
 MAX_SERVICES = 100
 _SHARE_SETTINGS = {
@@ -210,7 +207,7 @@ class ApplicationHistory(ClusterHistory):
             elif any(self._pending()):
                 idle = self.simulator.now
 
-    async def values(self, topic: TypedTopic[K, V]) -> list[V]:
+    async def values[K, V](self, topic: TypedTopic[K, V]) -> list[V]:
         """See `Simulation`."""
         known = self.image.topics.get(topic.name)
         partitions = [

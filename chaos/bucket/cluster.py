@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Generic, TypeVar
 
 from chaos.bucket.objects import catalog_in
 from chaos.bucket.world import LATENCY, World
@@ -27,8 +26,6 @@ from chaos.simulation.disk import DiskConditions
 from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, STORE_URL
 from replication.backups.catalog import Catalog
-
-T = TypeVar("T")
 
 IDS = 10
 """The distance between the node ids of two clusters, which also name the machines on their common network."""
@@ -57,7 +54,7 @@ SETTINGS = {
 }
 
 
-class _Job(SimulatedClient, Generic[T]):
+class _Job[T](SimulatedClient):
     result: T
 
     def __init__(self, cluster: BucketCluster, job: Callable[[ClusterClient], Awaitable[T]]) -> None:
@@ -115,7 +112,7 @@ class BucketCluster(WatchedCluster):
             machine.start()
         self.world.until("the cluster does not come up", self.serves)
 
-    def do(self, job: Callable[[ClusterClient], Awaitable[T]], timeout: float = 60.0) -> T:
+    def do[T](self, job: Callable[[ClusterClient], Awaitable[T]], timeout: float = 60.0) -> T:
         """Run a job in a client's process, for at most `timeout` virtual seconds. Raises as the job does."""
         client = _Job(self, job)
         self.world.start(client)

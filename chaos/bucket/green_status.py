@@ -19,7 +19,7 @@ from chaos.mirrors.operators import call
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import DESCRIBE_BACKUPS, BackupStatus
-from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.private.restore_points import VERIFY_POINT, VerifyStep
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kraft.admin.operations.backups.status import problem_lines
@@ -98,7 +98,9 @@ class StatusWatcher(RepeatingClient):
             await self.pause(0.4)
 
 
-async def _call_broker(cluster: ClusterClient, broker_id: int, kind: PrivateCall[A, R], argument: A) -> R:
+async def _call_broker[A, R](
+    cluster: ClusterClient, broker_id: int, kind: PrivateCall[A, R], argument: A
+) -> R:
     """Make a call that no other broker may answer. Raises FAILURES."""
     request = PrivateCallRequest(kind.name, msgspec.json.encode(argument), 5000)
     response = await cluster.call(broker_id, ApiKey.PRIVATE_CALL, request, 10.0)

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 import msgspec
 
@@ -24,9 +23,6 @@ from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kraft.launch.local_cluster import LocalCluster, NodePlan
 from kraft.testing.network.links import Network
 from kraft.testing.observer import Observer
-
-Argument = TypeVar("Argument")
-Reply = TypeVar("Reply")
 
 CALL_TIMEOUT_MS = 5000
 
@@ -130,7 +126,7 @@ class Stage:
 
         await self.observer.until(is_created)
 
-    async def call(self, call: PrivateCall[Argument, Reply], argument: Argument) -> Reply:
+    async def call[Argument, Reply](self, call: PrivateCall[Argument, Reply], argument: Argument) -> Reply:
         """Make a private call at any broker. Raises KafkaError, or one of CONNECTION_FAILURES."""
         request = PrivateCallRequest(call.name, msgspec.json.encode(argument), CALL_TIMEOUT_MS)
         response = await self.observer.client.call_any(ApiKey.PRIVATE_CALL, request)

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import inf
-from typing import TypeAlias
 
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import Committed, Ended, OffsetFetched, Outcome
 from chaos.judge.transactions import Fate, JudgedTransaction
 
-_Register: TypeAlias = tuple[str, str, int]
+type _Register = tuple[str, str, int]
 """Group, topic, partition."""
 
 

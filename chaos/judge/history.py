@@ -12,7 +12,7 @@ recreated topic counts as a new topic with its own name.
 from __future__ import annotations
 
 from enum import Enum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 from zlib import crc32
 
 CHECKSUM_SIZE = 9
@@ -310,7 +310,7 @@ class QueueDrained(NamedTuple):
     group: str
 
 
-QueueEvent: TypeAlias = (
+QueueEvent = (
     QueueDeclared
     | Acquired
     | Acknowledging
@@ -322,7 +322,7 @@ QueueEvent: TypeAlias = (
     | QueueDrained
 )
 
-Event: TypeAlias = (
+Event = (
     Sent
     | Settled
     | Stored

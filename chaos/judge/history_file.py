@@ -10,7 +10,7 @@ import json
 import types
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, TextIO, TypeAlias, get_args, get_origin, get_type_hints
+from typing import Any, NamedTuple, TextIO, get_args, get_origin, get_type_hints
 
 from chaos.judge.history import Event, Outcome, Read, Verdict
 
@@ -97,7 +97,7 @@ def _outcome_value(outcome: object) -> str:
 
 
 _encode = json.JSONEncoder(separators=(",", ":"), default=_outcome_value).encode
-_Convert: TypeAlias = Callable[[Any], Any]
+type _Convert = Callable[[Any], Any]
 
 
 class _Form(NamedTuple):
@@ -111,7 +111,7 @@ class _Form(NamedTuple):
 def _event(fields: list[Any]) -> Event:
     form = _FORMS[fields[0]]
     del fields[0]
-    if not all(map(isinstance, fields, form.kinds)):
+    if not all(map(isinstance, fields, form.kinds, strict=False)):
         raise TypeError("a field has the wrong type")
     for index, convert in form.converted:
         if index < len(fields):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean
-from typing import TypeVar
 
 from matplotlib.axes import Axes
 from matplotlib.lines import Line2D
@@ -13,8 +12,6 @@ from matplotlib.patches import Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
 from chaos.report.report import FaultSpan, Latency, Rates, RunRecord
-
-Interval = TypeVar("Interval", Rates, Latency)
 
 MIN_SHARE = 0.004
 """Minimum width of a fault's bar, as a fraction of the run: a kill has no duration."""
@@ -150,7 +147,7 @@ def draw_latencies(axes: Axes, record: RunRecord, palette: Palette) -> None:
     _keys(axes, colours, palette, empty=not record.latencies)
 
 
-def grouped(intervals: Sequence[Interval]) -> list[Sequence[Interval]]:
+def grouped[Interval: (Rates, Latency)](intervals: Sequence[Interval]) -> list[Sequence[Interval]]:
     """Group adjacent intervals if there are too many to distinguish."""
     size = max(1, -(-len(intervals) // MOST_STEPS))
     return [intervals[start : start + size] for start in range(0, len(intervals), size)]

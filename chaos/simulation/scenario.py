@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from msgspec import convert, to_builtins
-
-Drawn = TypeVar("Drawn")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +22,7 @@ RANDOM = Scenario()
 """Leaves everything to the seed."""
 
 
-def override(drawn: Drawn, fixed: Mapping[str, object]) -> Drawn:
+def override[Drawn](drawn: Drawn, fixed: Mapping[str, object]) -> Drawn:
     """A copy of a dataclass with the fixed values. Raises ValueError for an unknown field or a wrong type."""
     values = to_builtins(drawn)
     if unknown := fixed.keys() - values.keys():

@@ -87,9 +87,7 @@ class _Worker:
         self._progress.seconds += time.monotonic() - self._began - TURN_SECONDS
 
 
-def search_seeds(
-    layers: Sequence[str], first_seed: int, seconds: float, jobs: int
-) -> Generator[Outcome, None, None]:
+def search_seeds(layers: Sequence[str], first_seed: int, seconds: float, jobs: int) -> Generator[Outcome]:
     """Yield the results as they arrive. The histories that are running at the deadline are finished."""
     deadline = time.monotonic() + seconds
     all_progress = [_Progress(layer, first_seed) for layer in layers]

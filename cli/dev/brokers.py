@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -13,8 +13,6 @@ from cli.dev.options import DevOptions
 from kraft.launch.local_cluster import FIRST_CONTROLLER_ID, ClusterPlan, NodePlan
 from kraft.server.config import Address, ConfigError, ListenerAddress, SecurityProtocol
 from kraft.server.config.values import parse_listeners, parse_node_id, parse_protocols, protocol_of
-
-T = TypeVar("T")
 
 BROKER_KEYS: Final = frozenset({"node.id", "broker.id", "listeners"})
 """Keys that end up in a node's plan, and not among the settings of the cluster."""
@@ -73,7 +71,7 @@ def _with_listeners(
     return replace(broker, kafka_port=address.port, client_host=host, settings=settings), protocols[name]
 
 
-def _parsed(given: Mapping[str, str], key: str, parse: Callable[[str], T]) -> T:
+def _parsed[T](given: Mapping[str, str], key: str, parse: Callable[[str], T]) -> T:
     try:
         return parse(given.get(key, ""))
     except ValueError as error:

@@ -47,7 +47,7 @@ def execute(
     task = "run the command" if hides_details else shortened(task, _LONGEST_TASK)
     try:
         return run_with_lookups(_interruptible(session, work)) or 0
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         is_open_ended = changes and session.is_connected
         outlook = "A request that was in progress may still take effect." if is_open_ended else ""
         outcome = f"{_finished(session, hides_details)} {outlook}".strip() or "Nothing was changed."

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import msgspec
 
@@ -23,7 +23,6 @@ from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.safe_text import printable, shortened
 from kraft.admin.operations.target import Target
 
-_Plan = TypeVar("_Plan")
 _LONGEST_ACTION: Final = 200
 
 
@@ -183,9 +182,9 @@ class Invocation:
         """Show a progress bar within a `with` block."""
         return progress_bar(self.terminal, label, total, unit)
 
-    def previewed(self, fresh: _Plan, *, key: str = "") -> _Plan:
+    def previewed[Plan](self, fresh: Plan, *, key: str = "") -> Plan:
         """The plan that the user has agreed to, or else `fresh`. Call once a command for each `key`."""
-        return cast("_Plan", self.terminal.plans.setdefault(key, fresh))
+        return cast("Plan", self.terminal.plans.setdefault(key, fresh))
 
     def proceeds(self, action: str, impact: Impact = Impact.ALTERS) -> bool:
         """The gate before every change: False in a preview, or else True once the user has agreed.

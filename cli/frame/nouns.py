@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar, get_type_hints
+from typing import Any, NamedTuple, get_type_hints
 
 import typer
 
@@ -22,8 +22,6 @@ from cli.terminal.streams import current_terminal
 from kraft.admin.operations.units import parse_duration_ms
 
 _Body = Callable[..., Awaitable[int | None]]
-B = TypeVar("B", bound=_Body)
-F = TypeVar("F", bound=Callable[..., None])
 _SWITCHES = tuple(change_options(previews=False))
 
 
@@ -45,7 +43,7 @@ class Noun:
     def __init__(self) -> None:
         self.verbs: dict[str | None, Callable[[], typer.Typer]] = {}
 
-    def command(
+    def command[B: _Body](
         self,
         name: str | None = None,
         *,
@@ -69,7 +67,7 @@ class Noun:
         mode = ChangeMode(previews) if changes else None
         return self._declare(name, examples, _Declaration(task, shared, mode, connect, plain_refusals))
 
-    def local(
+    def local[B: _Body](
         self, name: str | None = None, *, task: str, examples: Sequence[str], changes: bool = False
     ) -> Callable[[B], B]:
         """Declare a command that needs no cluster, with --output. `changes` is as for `command`."""
@@ -77,7 +75,7 @@ class Noun:
         mode = ChangeMode(is_local=True) if changes else None
         return self._declare(name, examples, _Declaration(task, shared, mode))
 
-    def plain(self, name: str, *, examples: Sequence[str]) -> Callable[[F], F]:
+    def plain[F: Callable[..., None]](self, name: str, *, examples: Sequence[str]) -> Callable[[F], F]:
         """Declare an ordinary Typer function, without an Invocation."""
 
         def register(function: F) -> F:
@@ -86,7 +84,7 @@ class Noun:
 
         return register
 
-    def _declare(
+    def _declare[B: _Body](
         self, name: str | None, examples: Sequence[str], declaration: _Declaration
     ) -> Callable[[B], B]:
         def register(body: B) -> B:

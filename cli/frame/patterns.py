@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
@@ -13,8 +13,6 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.name_patterns import is_pattern, matching
 from kraft.admin.operations.topics.lookup import fetch_topics, is_internal
 from kraft.admin.operations.visibility import hidden_groups, hidden_topics
-
-_Plan = TypeVar("_Plan")
 
 
 class NameKind(NamedTuple):
@@ -131,5 +129,5 @@ class _Part(Invocation):
         super().warn(*(each for each in reasons if each not in self._warned))
         self._warned.update(reasons)
 
-    def previewed(self, fresh: _Plan, *, key: str = "") -> _Plan:
+    def previewed[Plan](self, fresh: Plan, *, key: str = "") -> Plan:
         return super().previewed(fresh, key=f"{self._name}\n{key}")

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeAlias
+from typing import Any
 
 import typer
 
-AnyContext: TypeAlias = Any
+AnyContext = Any
 """The context in the methods that Typer calls. It acts as `typer.Context`, and its own class is private."""
 
 _running: ContextVar[typer.Context] = ContextVar("running")

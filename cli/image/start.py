@@ -109,7 +109,7 @@ def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:
                 each.name, password, each.mechanism, each.iterations, each.salt
             ):
                 changed.add(each.name)
-    except (OSError, ValueError):  # a broker has no such file, and a controller reports a damaged file
+    except OSError, ValueError:  # a broker has no such file, and a controller reports a damaged file
         return []
     if not first or not changed:
         return []

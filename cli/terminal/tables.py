@@ -152,7 +152,7 @@ def _aligned(rows: Sequence[Sequence[Cell]], styled: bool, has_quantities: bool 
         texts, styles, quantities = zip(*map(escaped, column), strict=True)
         widths = list(map(text_width, texts))
         widest, is_right = max(widths), has_quantities and any(quantities)
-        shown = map(paint, texts, styles) if styled else texts
+        shown = map(paint, texts, styles, strict=False) if styled else texts
         padded = zip(shown, (" " * (widest - width) for width in widths), strict=True)
         columns.append([padding + text if is_right else text + padding for text, padding in padded])
     return (GAP.join(row).rstrip(" ") for row in zip(*columns, strict=True))

@@ -25,7 +25,7 @@ import struct
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 from struct import Struct
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -73,8 +73,6 @@ _TOPIC_ID_FRONT: Final = bytes((1, _TOPIC_ID_TAG, 16))
 """Bytes before the topic's id: the number of tagged fields, the tag, the size."""
 _WRITTEN_OFFSET = _INT16.pack(_OFFSET_VALUE)
 _VERSIONED_KEY = _INT16.pack(OFFSET_KEY)
-
-T = TypeVar("T")
 
 
 class OffsetKey(NamedTuple):
@@ -330,7 +328,7 @@ def _check_version(version: int) -> None:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a value of version {version}")
 
 
-def _decoded(what: str, data: bytes, read: Callable[[FieldReader, int], T]) -> T:
+def _decoded[T](what: str, data: bytes, read: Callable[[FieldReader, int], T]) -> T:
     try:
         version: int = _INT16.unpack_from(data)[0]
         compact = what != "key" and version >= _FLEXIBLE_FROM

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from coordinator.decision import DeferredReply, LogRecord, PendingReply, ShardDecision
 from coordinator.group.events import GroupEvent
-
-R = TypeVar("R")
 
 
 class Effects:
@@ -32,7 +30,7 @@ class Effects:
         """Tell the broker's log what happened."""
         self.events.append(event)
 
-    def decision(self, reply: R | PendingReply) -> ShardDecision[R]:
+    def decision[R](self, reply: R | PendingReply) -> ShardDecision[R]:
         """The collected effects, with the command's own reply."""
         return ShardDecision(
             tuple(self.records), reply, tuple(self.deferred_replies), None, tuple(self.events)

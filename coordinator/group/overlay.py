@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, MutableMapping
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class Overlay(MutableMapping[K, V]):
+class Overlay[K, V](MutableMapping[K, V]):
     """Behaves like a copy of `base`, which must not change while the overlay is in use."""
 
     __slots__ = ("_base", "_hidden", "_written")

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 BYTES_AT_ONCE: Final = 100_000
 """Limit of the tombstone bytes in one decision, unless the topic allows less."""
@@ -17,7 +15,7 @@ def tombstone_size(*names: str) -> int:
     return 4 * sum(map(len, names)) + 64
 
 
-def first_part(items: Iterable[T], size: Callable[[T], int], largest: int) -> tuple[list[T], bool]:
+def first_part[T](items: Iterable[T], size: Callable[[T], int], largest: int) -> tuple[list[T], bool]:
     """The first items that fit into `largest` bytes (at least one item), and whether more remain."""
     part: list[T] = []
     taken = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -17,9 +17,6 @@ from coordinator.schemas.values import Config, Mode, SchemaId, StoredSchema, Ver
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.image import NEVER_RESTORED
 from metadata.records import FreshIdsRecord
-
-_K = TypeVar("_K")
-_V = TypeVar("_V")
 
 ENTRY_BYTES: Final = 500
 """The memory of a record's objects and index entries, beside its texts."""
@@ -174,21 +171,18 @@ def _weight(record: LogRecord) -> int:
     return ENTRY_BYTES + texts + strings * _STRING_BYTES
 
 
-def _put(values: dict[_K, _V], key: _K, value: _V | None) -> None:
+def _put[K, V](values: dict[K, V], key: K, value: V | None) -> None:
     if value is None:
         values.pop(key, None)
     else:
         values[key] = value
 
 
-_Entry = TypeVar("_Entry", bound=tuple[str, int])
-
-
-def _add_entry(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
+def _add_entry[K, Entry: tuple[str, int]](index: dict[K, list[Entry]], key: K, entry: Entry) -> None:
     insort(index.setdefault(key, []), entry)
 
 
-def _remove_entry(index: dict[_K, list[_Entry]], key: _K, entry: _Entry) -> None:
+def _remove_entry[K, Entry: tuple[str, int]](index: dict[K, list[Entry]], key: K, entry: Entry) -> None:
     entries = index[key]
     del entries[bisect_left(entries, entry)]
     if not entries:

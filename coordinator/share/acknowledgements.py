@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from kafkawire.codec.primitives import invalid
 
@@ -16,7 +16,7 @@ RENEW: Final = 4
 GIVE_BACK: Final = 5
 """A release that costs no delivery. On the wire, this type is RELEASE with a tag."""
 
-Acknowledged: TypeAlias = tuple[int, int, int]
+Acknowledged = tuple[int, int, int]
 """First offset, end offset (exclusive) and acknowledgement type."""
 
 

@@ -6,7 +6,7 @@ acquired only together with its batch.
 
 from __future__ import annotations
 
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -28,11 +28,7 @@ class Batch(Protocol):
     """False for a transaction marker, an emptied batch, and an aborted batch under `read_committed`."""
 
 
-B = TypeVar("B", bound=Batch)
-B_co = TypeVar("B_co", bound=Batch, covariant=True)
-
-
-class Batches(Protocol[B_co]):
+class Batches[B: Batch](Protocol):
     """The part of a log that a share group may read: the offsets from `start` to before `end`."""
 
     start: int
@@ -42,7 +38,7 @@ class Batches(Protocol[B_co]):
     def can_be_repaired(self) -> bool:
         """Whether unreadable records may come back, as from another replica."""
 
-    def at(self, offset: int) -> B_co | None:
+    def at(self, offset: int) -> B | None:
         """The first batch that ends after `offset`, if there is one and it is at hand.
 
         Raises KafkaError, with CORRUPT_MESSAGE if the record at `offset` is unreadable.
@@ -68,7 +64,7 @@ class Allowance(msgspec.Struct, gc=False):
         self.records, self.is_exact = 0, True
 
 
-class Acquisition(Generic[B]):
+class Acquisition[B: Batch]:
     """The records that one fetch acquires in one partition."""
 
     __slots__ = (

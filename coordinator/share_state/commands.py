@@ -7,7 +7,7 @@ outcome is an error code or the reply. Brokers of 0.5.0 read and write the same 
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -95,7 +95,7 @@ class StoredStart(NamedTuple):
     open_offset: int
 
 
-StateCommand: TypeAlias = (
+StateCommand = (
     WriteState
     | ReadState
     | ReadSummary
@@ -105,9 +105,9 @@ StateCommand: TypeAlias = (
     | FindArchiving
     | FindStarts
 )
-Archiving: TypeAlias = list[tuple[bytes, int]]
+Archiving = list[tuple[bytes, int]]
 """Names, each with the oldest offset that awaits a dead letter."""
-Outcome: TypeAlias = ErrorCode | PackedState | Archiving | list[StoredStart] | None
+Outcome = ErrorCode | PackedState | Archiving | list[StoredStart] | None
 """A command's error, or its reply. A change has the reply None."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from uuid import UUID
 
 import msgspec
@@ -17,7 +17,7 @@ ARCHIVED: Final = 4
 UNSET: Final = -1
 """A start offset that `share.auto.offset.reset` has yet to decide, or an unknown count or epoch."""
 
-StateBatch: TypeAlias = tuple[int, int, int, int]
+StateBatch = tuple[int, int, int, int]
 """First offset, last offset (inclusive), delivery state and delivery count."""
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import aiokafka
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
@@ -30,8 +30,6 @@ from interop.shared.client import (
 from interop.shared.reporting import TIMEOUT, Deadline, Unsupported
 from kafkawire.errors import ErrorCode
 
-T = TypeVar("T")
-
 
 class Aiokafka(Client):
     """Blocking calls around the library's coroutines."""
@@ -44,7 +42,7 @@ class Aiokafka(Client):
         self._runner = asyncio.Runner()
         self._admin = self._run(self._started_admin())
 
-    def _run(self, do: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, do: Coroutine[Any, Any, T]) -> T:
         async def bounded() -> T:
             async with asyncio.timeout(2 * TIMEOUT):
                 return await do

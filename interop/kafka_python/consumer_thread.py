@@ -6,13 +6,12 @@ import queue
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from kafka import KafkaConsumer, TopicPartition
 
 from interop.shared.reporting import TIMEOUT
 
-_T = TypeVar("_T")
 _SETTLED_MS, _JOINING_MS = 50, 1000
 
 
@@ -70,9 +69,9 @@ class ConsumerThread:
                 raise each
         return found
 
-    def do(self, call: Callable[[KafkaConsumer], _T], keep_polling: bool = True) -> _T:
+    def do[T](self, call: Callable[[KafkaConsumer], T], keep_polling: bool = True) -> T:
         """Run `call` in the thread, between polls or as its last action. Returns its result or re-raises."""
-        result: Future[_T] = Future()
+        result: Future[T] = Future()
 
         def run_call() -> bool:
             try:

@@ -58,7 +58,7 @@ class Connection:
                 return decode_response(key, version, await reader.readexactly(size))
         except TimeoutError:
             raise SetupError(f"{self._user} got no response to {APIS[key].name} v{version}") from None
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             await self.aclose()
             return None
 

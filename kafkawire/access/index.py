@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from kafkawire.access.acls import ANY, MATCH, WILDCARD, Acl, AclFilter, PatternType, ResourceType
 from kafkawire.shared_map import EMPTY_MAP, MapWriter, SharedMap
 
-Pattern: TypeAlias = tuple[int, str, int]
+Pattern = tuple[int, str, int]
 """Resource type, name and pattern type: the first three fields of an ACL."""
 
 

@@ -42,7 +42,7 @@ def may_exceed(codec: int, batch: Buffer, limit: int) -> bool:
             # limit must also hold against a client that writes several.
             return limit < DEFAULT_LIMIT or int.from_bytes(batch[-4:], "little") > limit
         return _snappy_may_exceed(batch, limit)
-    except (IndexError, KafkaError):
+    except IndexError, KafkaError:
         return True
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 from struct import Struct
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from kafkawire.codec.primitives import (
     TopicRef,
@@ -20,20 +20,17 @@ from kafkawire.codec.values import MAX_STRING_BYTES
 from kafkawire.codec.varints import unsigned
 from kafkawire.steps import Steps
 
-T = TypeVar("T")
-Result = TypeVar("Result", bound=tuple[object, ...])
-
 PARTITIONS_PER_STEP: Final = 128
 
 _INT16: Final = Struct(">h")
 _INT32: Final = Struct(">i")
 _TOPIC: Final = itemgetter(0)
 
-PartitionsReader = Callable[[memoryview, int, TopicRef, int, list[T]], int]
+type PartitionsReader[T] = Callable[[memoryview, int, TopicRef, int, list[T]], int]
 """Takes (body, position, topic, count, list). Appends `count` partitions, and returns the next position."""
 
 
-class TopicsReader(Generic[T]):
+class TopicsReader[T]:
     """Reads one version's array of at most `most` topics, with at most `most` partitions in all.
 
     The methods raise as the methods of `FieldReader` do.
@@ -111,7 +108,7 @@ class TopicsReader(Generic[T]):
         return topic if self._by_id else topic.decode(), count, position
 
 
-def write_topics(
+def write_topics[Result: tuple[object, ...]](
     results: Sequence[Result], out: bytearray, write: Callable[[list[Result]], None], *, compact: bool
 ) -> Iterator[int]:
     """Append the items of a topic array to `out` in steps. Each step yields the number of items so far.

@@ -75,7 +75,7 @@ def _decode(version: int, body: bytes) -> BrokerVersions:
     """Cached, because all brokers of a cluster keep sending the same response."""
     try:
         return _read(version, body)
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise invalid("the ApiVersions response is incomplete") from None
     except UnicodeDecodeError:
         raise invalid("a string in the ApiVersions response is not UTF-8") from None

@@ -123,7 +123,7 @@ def decode_fetch_response(version: int, payload: memoryview) -> FetchResponse:
     """
     try:
         return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise invalid("the Fetch response is incomplete") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Fetch response is not UTF-8") from None

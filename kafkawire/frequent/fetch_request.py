@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from struct import Struct
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import MALFORMED, TopicRef, malformed, skip_tags
@@ -13,8 +13,6 @@ from kafkawire.codec.topic_arrays import PartitionsReader, TopicsReader
 from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.steps import Steps
-
-T = TypeVar("T")
 
 MAX_PARTITIONS = 30_000
 """Limit of fetched or forgotten partitions per request. Each takes far more memory than wire bytes."""
@@ -179,7 +177,7 @@ def _read_forgotten(
     return end
 
 
-def _topics_reader(version: int, partitions: PartitionsReader[T]) -> TopicsReader[T]:
+def _topics_reader[T](version: int, partitions: PartitionsReader[T]) -> TopicsReader[T]:
     return TopicsReader(partitions, MAX_PARTITIONS, compact=version >= _FLEXIBLE, by_id=version >= _TOPIC_IDS)
 
 

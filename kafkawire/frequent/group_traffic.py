@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from struct import Struct
 from struct import error as struct_error
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from uuid import UUID
 
 from kafkawire.apis import APIS, Api, ApiKey
@@ -30,8 +30,6 @@ _HEARTBEAT_1 = Struct(">iiih")  # throttle time
 _FLEXIBLE_HEARTBEAT = Struct(">iiBihB")  # tags of the header and of the body
 _NO_THROTTLE = bytes(4)
 _FRAME_HEADER = Struct(">ii")
-
-R = TypeVar("R")
 
 
 class HeartbeatRequest(NamedTuple):
@@ -112,12 +110,12 @@ def encode_offset_commit_response(
     return _FRAME_HEADER.pack(len(body) + 4, correlation_id) + body
 
 
-def _decode(api: Api, version: int, body: memoryview, read: Callable[[int, FieldReader], R]) -> R:
+def _decode[R](api: Api, version: int, body: memoryview, read: Callable[[int, FieldReader], R]) -> R:
     if not api.accepts(version):
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"{api.name} version {version}")
     try:
         return read(version, FieldReader(body, compact=api.is_flexible(version)))
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise invalid(f"the {api.name} request is incomplete") from None
     except UnicodeDecodeError:
         raise invalid(f"a string in the {api.name} request is not UTF-8") from None

@@ -96,7 +96,7 @@ def decode_metadata_response(version: int, payload: memoryview) -> MetadataRespo
     """
     try:
         return _read(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise invalid("the Metadata response is incomplete") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Metadata response is not UTF-8") from None

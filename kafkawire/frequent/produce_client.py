@@ -73,7 +73,7 @@ def decode_produce_response(version: int, payload: memoryview) -> ProduceRespons
     """
     try:
         return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
-    except (IndexError, struct_error):
+    except IndexError, struct_error:
         raise invalid("the Produce response is incomplete") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Produce response is not UTF-8") from None

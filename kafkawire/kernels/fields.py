@@ -8,11 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from struct import Struct
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kafkawire.codec.primitives import invalid, read_unsigned, skip_tags
-
-_T = TypeVar("_T")
 
 _LONGEST_TEXT: Final = 0x7FFF
 """Bytes; Kafka's bound on a string in both encodings."""
@@ -152,16 +150,16 @@ class FieldReader:
             found[tag] = FieldReader(content, compact=True)
         return found
 
-    def memoized(self, read: Callable[[FieldReader], _T]) -> Callable[[], _T]:
+    def memoized[T](self, read: Callable[[FieldReader], T]) -> Callable[[], T]:
         """Bind `read` to this cursor, for items that often repeat.
 
         Keeps the latest item for each first byte. An item with the same bytes is skipped, and shares the
         result. The result must therefore be immutable, and depend only on the bytes that `read` consumes.
         """
         data = self._data
-        latest: dict[int, tuple[bytes, _T]] = {}
+        latest: dict[int, tuple[bytes, T]] = {}
 
-        def read_item() -> _T:
+        def read_item() -> T:
             start = self.position
             if known := latest.get(data[start]):
                 encoded, item = known

@@ -6,16 +6,12 @@ Unknown fields are ignored, so a later release may add fields that have a defaul
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
 from kafkawire.access.acls import AclOperation
 from kafkawire.errors import ErrorCode, KafkaError
-
-A = TypeVar("A")
-R = TypeVar("R")
-_T = TypeVar("_T")
 
 MAX_ARGUMENT_BYTES: Final = 256 * 1024
 
@@ -24,7 +20,7 @@ class Nothing(msgspec.Struct, frozen=True):
     """An argument or a reply without data."""
 
 
-class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
+class PrivateCall[A, R](msgspec.Struct, frozen=True):
     """A call, and the operation on the cluster that the caller needs.
 
     The argument of a call that `changes` something goes to the audit log; `audited` removes its secrets. A
@@ -52,7 +48,7 @@ class PrivateCall(msgspec.Struct, Generic[A, R], frozen=True):
         """Raises KafkaError(INVALID_REQUEST)."""
         return self._decode(data, self.reply)
 
-    def _decode(self, data: bytes, expected: type[_T]) -> _T:
+    def _decode[T](self, data: bytes, expected: type[T]) -> T:
         try:
             return msgspec.json.decode(data, type=expected)
         except (ValueError, RecursionError, msgspec.DecodeError) as error:

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from functools import lru_cache
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
@@ -50,7 +50,6 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 Entry = Binding | Announcement
-E = TypeVar("E", Binding, Mark)
 
 
 class StoredBindings:
@@ -99,7 +98,7 @@ class StoredBindings:
         self._is_followed = True
         return await self._times(Mark)
 
-    async def _times(self, kind: type[E]) -> dict[E, int]:
+    async def _times[E: (Binding, Mark)](self, kind: type[E]) -> dict[E, int]:
         async with self._reading(fresh=True) as table:
             entries = ((_decoded(key), key) for key in table)
             return {entry: table.record(key).timestamp for entry, key in entries if isinstance(entry, kind)}

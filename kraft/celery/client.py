@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import ParamSpec, TypeVar
 
 from amqp.exceptions import RecoverableConnectionError
 
@@ -20,9 +19,6 @@ from kraft.sdk.errors import ClientClosedError, explain
 from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sync.loop_thread import LoopThread
 from kraft.system.forks import at_fork
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _MOST_LEFT = 16
 """Closed clients whose result queues are kept."""
@@ -88,7 +84,7 @@ class SharedClient:
                     _LEFT.append((self.options, results))
         self.loop.close(failing=True)
 
-    def call(self, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Await `function` on the event loop."""
         try:
             return self.loop.call(function, *args, **kwargs)

@@ -101,7 +101,7 @@ class TransportOptions(NamedTuple):
         """The SDK's priority for a message's priority. As on Redis, 0 is the default and the most urgent."""
         try:
             number = max(0, min(int(given), _LEAST_URGENT))
-        except (TypeError, ValueError, OverflowError):
+        except TypeError, ValueError, OverflowError:
             number = 0
         return -min(self.priority_steps[bisect(self.priority_steps, number) - 1], _LEAST_URGENT)
 

@@ -20,7 +20,7 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 import msgspec
 
@@ -52,8 +52,6 @@ from kraft.client.retries import LAST_BACKOFF as LAST_BACKOFF  # noqa: PLC0414
 from kraft.client.retries import RATE_LIMITED_LOGINS, RetryPolicy, may_read_again
 from kraft.client.retries import Backoff as Backoff  # noqa: PLC0414
 from kraft.client.security.options import PLAINTEXT, Security
-
-_T = TypeVar("_T")
 
 _LOOKUPS = frozenset({ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID})
 """Requests of `call_any` that share the producers' connections. Admin requests may block for seconds."""
@@ -219,7 +217,7 @@ class ClusterClient:
         if self._refusal is not None:
             raise self._refusal() from None
 
-    async def _shared(self, task: asyncio.Task[_T]) -> _T:
+    async def _shared[T](self, task: asyncio.Task[T]) -> T:
         """Await a task that other callers await too."""
         if not task.done():
             await asyncio.wait([task])

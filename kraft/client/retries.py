@@ -155,6 +155,6 @@ def retry_after(header: object, now: float) -> float:
     try:
         date = parsedate_tz(str(header))
         seconds = float(str(header)) if date is None else mktime_tz(date) - now
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return min(seconds, _LONGEST_RETRY_AFTER) if seconds > 0 else 0.0

@@ -314,7 +314,7 @@ def _read_pem(*paths: Path) -> bytes:
 def _read_certificates(path: Path, *further: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(_read_pem(path, *further))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise CertificateFolderError(
             f"{path} has no certificate in PEM. Restore or remove the file."
         ) from None
@@ -325,7 +325,7 @@ def read_identity(path: Path, *further: Path) -> CertifiedKey:
     certificate, *issuers = _read_certificates(path, *further)
     try:
         key = serialization.load_pem_private_key(_read_pem(path, *further), None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if (
         not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)

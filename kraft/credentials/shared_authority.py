@@ -65,7 +65,7 @@ class SharedAuthority:
         """A copy without a readable file has the first version, and so yields to any other."""
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=RolloverProgress)
-        except (FileNotFoundError, msgspec.MsgspecError, UnicodeError):
+        except FileNotFoundError, msgspec.MsgspecError, UnicodeError:
             return RolloverProgress()
 
     def export(self) -> Authority:

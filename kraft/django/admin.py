@@ -103,7 +103,7 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
             try:
                 task = task_at(row.task_path)
                 task = task.using(priority=row.priority, queue_name=row.queue_name, backend=row.backend)
-            except (ImportError, InvalidTask):
+            except ImportError, InvalidTask:
                 continue
             task.enqueue(*row.args, **row.kwargs)
             enqueued += 1

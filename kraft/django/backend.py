@@ -50,7 +50,7 @@ class _Client:
         loop = self.loops.current()
         try:
             loop.call(writing, loop.runtime, self.options, row)
-        except (UnreachableError, TimeoutError):
+        except UnreachableError, TimeoutError:
             self.away_until = time.monotonic() + _OUTAGE
             raise
 

@@ -9,7 +9,7 @@ import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from django.db import InterfaceError, InternalError, OperationalError, connections
 
@@ -19,7 +19,6 @@ from kraft.system.forks import at_fork
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 OUTAGE_ERRORS = (OperationalError, InterfaceError, InternalError)
 """PostgreSQL's refusal to write, as during a failover, is an InternalError."""
@@ -33,7 +32,7 @@ _INHERITED: list[object] = []
 """Kept forever in a forked child: a driver's finalizer might end the parent's session."""
 
 
-async def in_database(statements: Callable[[], T]) -> T:
+async def in_database[T](statements: Callable[[], T]) -> T:
     """Run the ORM's calls on a thread, and keep no connection."""
 
     def run() -> T:
@@ -45,7 +44,7 @@ async def in_database(statements: Callable[[], T]) -> T:
     return await asyncio.to_thread(run)
 
 
-def patiently(statements: Callable[[], T], give_up: threading.Event) -> T:
+def patiently[T](statements: Callable[[], T], give_up: threading.Event) -> T:
     """Repeat the statements through an outage. Raises one of OUTAGE_ERRORS once `give_up` is set.
 
     The first failure is not logged: a connection may have broken while the database is fine.

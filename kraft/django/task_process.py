@@ -197,7 +197,7 @@ def _run_script(script: str) -> None:
     """Run `manage.py` with the worker's arguments. Returns if the script does not reach the command."""
     try:
         runpy.run_path(script, run_name="__main__")
-    except (Exception, SystemExit):  # the script may do what only one process can, such as binding a port
+    except Exception, SystemExit:  # the script may do what only one process can, such as binding a port
         if not _WAITING:
             raise
         _log.warning(

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from django.core.management import CommandError
 from django.db import DatabaseError, connections
@@ -36,8 +36,6 @@ from kraft.sdk.queues.queue import Queue
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class Worker:
@@ -164,7 +162,7 @@ def _check_table() -> None:
         raise CommandError(f"Cannot read the table of tasks: {reason}. Has `migrate` run?") from None
 
 
-async def _outlast(subject: str, attempt: Callable[[], Awaitable[T]]) -> T:
+async def _outlast[T](subject: str, attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat a step of the start through an outage. A refusal, such as a denied login, is raised."""
     backoff = Backoff(RESTARTS)
     outage = OutageLog(_log, f"the worker waits for {subject}", f"the wait for {subject} has ended")

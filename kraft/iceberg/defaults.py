@@ -64,7 +64,7 @@ async def _latest_records(
             return [pa.struct([])]
         decoder = await registered_decoder(registry, stored)
         decoders = decoder.decoders_of(record_types) if isinstance(decoder, MessageChooser) else [decoder]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     except RegistryError as error:
         if error.status == HTTPStatus.FORBIDDEN:  # READ on a topic does not cover a record's own subject

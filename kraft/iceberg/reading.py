@@ -11,7 +11,7 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.call import A, PrivateCall, R
+from kafkawire.private.call import PrivateCall
 from kafkawire.private.iceberg import DESCRIBE_PURGES, TableGap, TableSettings
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
 from kraft.client.bell import Bell
@@ -35,7 +35,7 @@ class TableError(Exception):
     """A round cannot go on now. The message is one line."""
 
 
-async def ask(cluster: ClusterClient, call: PrivateCall[A, R], argument: A, broker_id: int = -1) -> R:
+async def ask[A, R](cluster: ClusterClient, call: PrivateCall[A, R], argument: A, broker_id: int = -1) -> R:
     """Make a private call, at one broker or at any. Raises KafkaError or one of CONNECTION_FAILURES."""
     request = PrivateCallRequest(call.name, msgspec.json.encode(argument), 0)
     if broker_id < 0:

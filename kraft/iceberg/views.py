@@ -282,7 +282,7 @@ class View:
             keys = f"map_keys({value.sql})" + ("" if has_one_key_type else "::VARCHAR[]")
             return f"map({keys}, list_transform(map_values({value.sql}), lambda {variable}: {item}))"
 
-        return list(map(rebuilt, values, convert([item_of(value) for value in values])))
+        return list(map(rebuilt, values, convert([item_of(value) for value in values]), strict=False))
 
     def _structs(self, values: Sequence[_Value]) -> list[str]:
         """One of the values is a struct with fields, and the others are placeholders for `{}`."""

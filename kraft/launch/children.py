@@ -13,7 +13,6 @@ import signal
 import socket
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from kraft.process.complaints import complaints_in
 from kraft.process.fair_timeout import ProcessIds, fair_timeout
@@ -22,8 +21,6 @@ from kraft.system import children, posix
 from kraft.system.child_exit import ChildProcess, watch_exit
 from kraft.system.loops import read_line
 from kraft.system.sockets import ignore_old_connections
-
-T = TypeVar("T")
 
 _MAX_READY_BYTES = 4096
 _LOG_TAIL_BYTES = 4096
@@ -74,7 +71,7 @@ def limit_files(pid: int, size: int) -> None:
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
 
 
-async def concurrently(coroutines: Sequence[Coroutine[object, None, T]]) -> list[T]:
+async def concurrently[T](coroutines: Sequence[Coroutine[object, None, T]]) -> list[T]:
     """Run the coroutines at once. The first failure cancels the others, and is raised."""
     try:
         async with asyncio.TaskGroup() as group:

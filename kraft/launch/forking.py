@@ -97,7 +97,7 @@ class ForkServer:
                     posix.socket.send_fds(self._requests, [b"\0"], [theirs.fileno(), log, ready])
                 ours.sendall(json.dumps([list(arguments), dict(environment)]).encode() + b"\n")
                 pid = int(channel.readline())
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 from kraft.launch.children import StartError
 
                 channel.close()

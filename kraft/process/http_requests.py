@@ -92,6 +92,6 @@ async def read_bounded(request: web.BaseRequest, limit: int) -> bytes:
             await request.content.readexactly(limit + 1)
     except asyncio.IncompleteReadError as end:
         return end.partial
-    except (TimeoutError, web.RequestPayloadError):
+    except TimeoutError, web.RequestPayloadError:
         raise HttpRefusalError(400, "the body did not arrive intact") from None
     raise HttpRefusalError(413, f"the body is longer than {limit:,} bytes")

@@ -12,11 +12,9 @@ import threading
 import time
 from collections.abc import Coroutine
 from concurrent.futures import Future
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 from kraft.system.loops import EventLoop, run
-
-T = TypeVar("T")
 
 CACHE_SECONDS: Final = 2.0
 """Seconds to cache a result; longer than the reconnect backoff."""
@@ -79,6 +77,6 @@ class _LookupLoop(EventLoop):
     getaddrinfo = staticmethod(getaddrinfo)
 
 
-def run_with_lookups(work: Coroutine[object, object, T]) -> T:
+def run_with_lookups[T](work: Coroutine[object, object, T]) -> T:
     """Run `work` on a new event loop. Under `asyncio.run`, abandoned lookups would hold the default pool."""
     return run(work, _LookupLoop)

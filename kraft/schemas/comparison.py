@@ -37,7 +37,7 @@ class Pair(NamedTuple):
     writer: Any
 
 
-Rule = Generator[Pair | Verdict, Verdict, None]
+Rule = Generator[Pair | Verdict, Verdict]
 """A rule yields a Pair to get that pair's verdict, and yields a Verdict to add to the rule's own verdict."""
 
 

@@ -49,7 +49,7 @@ def _protobuf(text: str, referenced: Mapping[str, str]) -> ValueReader:
         try:
             indexes, encoded = split_indexes(body)
             name = names[tuple(indexes)]
-        except (LookupError, KafkaError):
+        except LookupError, KafkaError:
             raise ValueError("the message indexes match no message of the schema") from None
         return read_message(compiled.pool, name, encoded, uses_json_names=True).encode()
 

@@ -46,11 +46,11 @@ class StoredNames:
         if getattr(value, "__pydantic_root_model__", False):
             return self.renamed(value.root, plain)
         if isinstance(plain, list | tuple) and isinstance(value, list | tuple | deque | set | frozenset):
-            return list(map(self.renamed, value, plain)) if len(value) == len(plain) else plain
+            return list(map(self.renamed, value, plain, strict=False)) if len(value) == len(plain) else plain
         if not isinstance(plain, dict):
             return plain
         if isinstance(value, Mapping):
-            parts = map(self.renamed, value.values(), plain.values())
+            parts = map(self.renamed, value.values(), plain.values(), strict=False)
             return dict(zip(plain, parts, strict=True)) if len(value) == len(plain) else plain
         fields = next((self._fields[each] for each in type(value).__mro__ if each in self._fields), {})
         result = {}
@@ -80,7 +80,7 @@ class ReadableNames:
         arguments = [each for each in get_args(member) if each is not Ellipsis]
         if isinstance(plain, list):
             kinds = arguments if len(arguments) == len(plain) else (arguments or [Any])[:1] * len(plain)
-            return list(map(self.translated, kinds, plain))
+            return list(map(self.translated, kinds, plain, strict=False))
         types, of_values = self._field_types(member), arguments[-1] if arguments else Any
         pairs = self._with_readable_keys(member, plain).items()
         return {key: self.translated(types.get(key, of_values), part) for key, part in pairs}

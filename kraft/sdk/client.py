@@ -15,7 +15,6 @@ from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, serializer_for
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
 from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.topic import AsyncTopic, Topic
-from kraft.sdk.typed_topic import K, V
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -45,7 +44,7 @@ def current_runtime() -> ClientRuntime:
     return cast(ClientRuntime, property(current, remember))
 
 
-class LazyTopic(AsyncTopic[K, V]):
+class LazyTopic[K, V](AsyncTopic[K, V]):
     """A topic of a lazy client."""
 
     runtime = current_runtime()
@@ -77,15 +76,15 @@ class AsyncClient:
     @overload
     def topic(self, name: str) -> Topic[PlainKey, bytes]: ...
     @overload
-    def topic(self, name: str, *, value: ValueType[V]) -> Topic[PlainKey, V]: ...
+    def topic[V](self, name: str, *, value: ValueType[V]) -> Topic[PlainKey, V]: ...
     @overload
-    def topic(self, name: str, *, key: ValueType[K]) -> Topic[K, bytes]: ...
+    def topic[K](self, name: str, *, key: ValueType[K]) -> Topic[K, bytes]: ...
     @overload
-    def topic(self, name: str, *, value: ValueType[V], key: ValueType[K]) -> Topic[K, V]: ...
+    def topic[V, K](self, name: str, *, value: ValueType[V], key: ValueType[K]) -> Topic[K, V]: ...
     @overload
-    def topic(self, name: str, *, value: TypeForm[V]) -> Topic[PlainKey, V]: ...
+    def topic[V](self, name: str, *, value: TypeForm[V]) -> Topic[PlainKey, V]: ...
     @overload
-    def topic(self, name: str, *, value: TypeForm[V], key: ValueType[K]) -> Topic[K, V]: ...
+    def topic[V, K](self, name: str, *, value: TypeForm[V], key: ValueType[K]) -> Topic[K, V]: ...
     def topic(self, name: str, *, value: Any = BYTES, key: Any = PLAIN_KEY) -> Topic[Any, Any]:
         """Name a topic and the types of its values and keys. Nothing is sent to the cluster.
 
@@ -97,19 +96,19 @@ class AsyncClient:
         return kind(self.runtime, name, serializer_for(key), serializer_for(value))
 
     @overload
-    def read(self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
+    def read[K, V](self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
     @overload
     def read(self, topics: TopicNames, **options: Unpack[ReadOptions]) -> Reader[PlainKey, bytes]: ...
     @overload
-    def read(
+    def read[V](
         self, topics: TopicNames, *, value: ValueType[V], **options: Unpack[ReadOptions]
     ) -> Reader[PlainKey, V]: ...
     @overload
-    def read(
+    def read[K](
         self, topics: TopicNames, *, key: ValueType[K], **options: Unpack[ReadOptions]
     ) -> Reader[K, bytes]: ...
     @overload
-    def read(
+    def read[V, K](
         self,
         topics: TopicNames,
         *,
@@ -118,11 +117,11 @@ class AsyncClient:
         **options: Unpack[ReadOptions],
     ) -> Reader[K, V]: ...
     @overload
-    def read(
+    def read[V](
         self, topics: TopicNames, *, value: TypeForm[V], **options: Unpack[ReadOptions]
     ) -> Reader[PlainKey, V]: ...
     @overload
-    def read(
+    def read[V, K](
         self, topics: TopicNames, *, value: TypeForm[V], key: ValueType[K], **options: Unpack[ReadOptions]
     ) -> Reader[K, V]: ...
     def read(
@@ -138,7 +137,7 @@ class AsyncClient:
         return reader_of(self.runtime, topics, lambda name: self.topic(name, value=value, key=key), options)
 
     @overload
-    def queue(
+    def queue[K, V](
         self, topics: Iterable[Topic[K, V]], name: str, **options: Unpack[QueueOptions]
     ) -> Queue[K, V]: ...
     @overload

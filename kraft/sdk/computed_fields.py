@@ -34,7 +34,7 @@ class ComputedFields:
             and isinstance(full, list | tuple)
             and len(readable) == len(full)
         ):
-            return list(map(self.added, readable, full))
+            return list(map(self.added, readable, full, strict=False))
         return readable
 
     def validated(self, validate: Callable[[Any], Any], stored: Any) -> Any:

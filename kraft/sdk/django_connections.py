@@ -19,11 +19,9 @@ import threading
 import time
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from kraft.sdk.reading.holders import WAITING_THREAD
-
-T = TypeVar("T")
 
 _TRUSTED_IDLE = 1.0
 """Seconds without a call after which a connection is tested before its next use."""
@@ -89,12 +87,12 @@ def usable_connections() -> Iterator[None]:
         _last_call.ended_at = time.monotonic()
 
 
-def with_usable_connections(call: Awaitable[T]) -> Awaitable[T]:
+def with_usable_connections[T](call: Awaitable[T]) -> Awaitable[T]:
     """Wrap the call of an async handler. Without Django, this module stays out of its tracebacks."""
     return _cleaning_up(call) if "django" in sys.modules else call
 
 
-async def _cleaning_up(call: Awaitable[T]) -> T:
+async def _cleaning_up[T](call: Awaitable[T]) -> T:
     """After a failure, clean up the thread on which the async ORM runs."""
     try:
         return await call

@@ -155,7 +155,7 @@ def _msgspec_functions(kind: Any) -> JsonFunctions:
     def encode(value: object) -> bytes:
         try:
             data = msgspec.json.encode(value)
-        except (TypeError, UnicodeError):  # perhaps only for a value of numpy or pandas
+        except TypeError, UnicodeError:  # perhaps only for a value of numpy or pandas
             data = _dump(value)
             value = msgspec.to_builtins(value, builtin_types=_KEPT, enc_hook=native_value)
         check(value, decode(data))
@@ -175,6 +175,6 @@ def _unencodable_path(value: object) -> str:
     for name, part in parts_of(value).items():
         try:
             msgspec.json.encode(part, enc_hook=native_value)
-        except (TypeError, UnicodeError):
+        except TypeError, UnicodeError:
             return name + _unencodable_path(part)
     return ""

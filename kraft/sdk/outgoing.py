@@ -7,14 +7,14 @@ import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from kraft.sdk.errors import UsageError
 
 if TYPE_CHECKING:
     from kraft.client.producing.outbox import HeaderList
 
-HeadersLike: TypeAlias = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
+HeadersLike = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
 """Headers as a mapping, or as pairs if a name repeats. Text is stored as UTF-8."""
 
 _log = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ def encode_headers(headers: HeadersLike) -> HeaderList:
     """Copy headers into the producer's form; raises UsageError."""
     try:
         return [_header(pair) for pair in (headers.items() if isinstance(headers, Mapping) else headers)]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise UsageError(f"headers={headers!r} is wrong. Map each name to bytes, str or None.") from None
 
 

@@ -80,7 +80,7 @@ class RoundTrip(NamedTuple):
     def _fits(self, sent: object, arrived: object) -> bool:
         try:
             self.check(sent, arrived)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return False
         return True
 

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
-from typing import TypeVar
-
-V = TypeVar("V")
 
 _LONGEST_RUN = 256
 """Values that are taken from an async iterable ahead of the send buffer."""
 
 
-async def in_runs(values: Iterable[V] | AsyncIterable[V]) -> AsyncGenerator[Iterable[V], None]:
+async def in_runs[V](values: Iterable[V] | AsyncIterable[V]) -> AsyncGenerator[Iterable[V]]:
     """Yield a plain iterable whole, and the values of an async iterable as soon as they have arrived.
 
     One task runs the iterable from start to end, because a generator may hold a timeout or a connection.

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from contextlib import AsyncExitStack, suppress
 from functools import cached_property, lru_cache, partial
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 from weakref import WeakSet
 
 from kraft.client.cluster import ClusterClient
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from kraft.sdk.sender import RecordSender
     from kraft.sdk.telemetry.operations import ClientTelemetry
 
-P = TypeVar("P")
 
 Closer = Callable[[], Awaitable[None]]
 
@@ -91,7 +90,7 @@ class ClientRuntime:
         self._closing = asyncio.Lock()
         self._closers: list[Closer] = []
         self._early_closers: list[Closer] = []
-        self._guard: AsyncGenerator[None, None] | None = None
+        self._guard: AsyncGenerator[None] | None = None
         self._newest = [self] if lazy else []
         """One item, which all runtimes of a lazy client share."""
         if lazy:
@@ -168,7 +167,7 @@ class ClientRuntime:
 
         return Admin(self.cluster, **given_options(self.settings, timeout="default_api_timeout_ms"))
 
-    def part(self, kind: Callable[[ClientRuntime], P]) -> P:
+    def part[P](self, kind: Callable[[ClientRuntime], P]) -> P:
         """The client's only instance of a class that builds on the runtime, made on first use."""
         if kind not in self._parts:
             self._parts[kind] = kind(self)
@@ -253,7 +252,7 @@ class ClientRuntime:
         with suppress(StopIteration):  # the generator reaches its `yield` without waiting
             self._guard.asend(None).send(None)
 
-    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+    async def _close_with_loop(self) -> AsyncGenerator[None]:
         """Close a forgotten client: `asyncio.run` finalizes generators before it closes the loop."""
         try:
             yield

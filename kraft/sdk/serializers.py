@@ -10,10 +10,7 @@ from types import NoneType, UnionType
 from typing import (
     TYPE_CHECKING,
     Any,
-    Generic,
     Literal,
-    TypeAlias,
-    TypeVar,
     Union,
     cast,
     get_args,
@@ -33,16 +30,15 @@ if TYPE_CHECKING:
 
     from kraft.sdk.runtime import ClientRuntime
 
-T = TypeVar("T")
 
-JsonValue: TypeAlias = Mapping[str, "JsonValue"] | Sequence["JsonValue"] | str | int | float | bool | None
+JsonValue = Mapping[str, "JsonValue"] | Sequence["JsonValue"] | str | int | float | bool | None
 """The type of the values of `kraft.JSON`."""
 
-PlainKey: TypeAlias = bytes | str | int | UUID
+PlainKey = bytes | str | int | UUID
 """The keys that a topic without a key type accepts. Such a topic reads keys as bytes."""
 
 
-class Serializer(Generic[T]):
+class Serializer[T]:
     """Your own format, from two functions: `Serializer(Order.to_bytes, Order.from_bytes)`.
 
     Any exception of `encode` becomes a SerializationError, and of `decode` a DeserializationError.
@@ -82,11 +78,11 @@ class Serializer(Generic[T]):
         """Run before `decode` gets these payloads. A subclass may fetch their schemas."""
 
 
-ValueType: TypeAlias = type[T] | Serializer[T]
+type ValueType[T] = type[T] | Serializer[T]
 """A class or a serializer. A union is a `TypeForm`, which mypy infers only in an overload of its own."""
 
 
-def _of_type(
+def _of_type[T](
     kind: object, serializer: Serializer[T], form: Literal["json", "plain"] = "plain"
 ) -> Serializer[T]:
     serializer.value_type, serializer.stored_form = kind, form
@@ -120,12 +116,12 @@ class _Nullable(Serializer[Any]):
 
 
 @overload
-def optional(kind: ValueType[T]) -> Serializer[T | None]:
+def optional[T](kind: ValueType[T]) -> Serializer[T | None]:
     """For a class or a serializer."""
 
 
 @overload
-def optional(kind: TypeForm[T]) -> Serializer[T | None]:
+def optional[T](kind: TypeForm[T]) -> Serializer[T | None]:
     """For a union."""
 
 
@@ -202,7 +198,7 @@ _OTHER_TYPES = (
 )
 
 
-def serializer_for(kind: ValueType[T]) -> Serializer[T]:
+def serializer_for[T](kind: ValueType[T]) -> Serializer[T]:
     """The serializer of a type; raises UsageError for a type without a JSON form."""
     if isinstance(kind, Serializer):
         return kind

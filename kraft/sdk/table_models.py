@@ -7,13 +7,11 @@ nothing: a Decimal would arrive as text. Only `model_validate` applies the decla
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from kraft.sdk.aliases import models_in
 from kraft.sdk.record_types import stored_name
 from kraft.sdk.round_trip import parts_of
-
-T = TypeVar("T")
 
 
 class TableModels:
@@ -22,7 +20,7 @@ class TableModels:
     def __init__(self, schema: object) -> None:
         self._models = tuple(each for each in models_in(schema) if each.model_config.get("table"))
 
-    def validated(self, value: T) -> T:
+    def validated[T](self, value: T) -> T:
         """Give the rows in a decoded value their declared types; raises pydantic's ValidationError."""
         if self._models:
             for row in self._rows(value):

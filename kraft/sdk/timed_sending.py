@@ -10,11 +10,11 @@ from kafkawire.errors import ErrorCode
 from kraft.client.errors import OutcomeUnknownError
 from kraft.sdk.errors import UnreachableError
 from kraft.sdk.flows.durations import Duration, seconds
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 
 @asynccontextmanager
-async def time_limit(topic: TypedTopic[K, V], timeout: Duration) -> AsyncIterator[None]:
+async def time_limit[K, V](topic: TypedTopic[K, V], timeout: Duration) -> AsyncIterator[None]:
     """Look up the topic and its schemas, then run the block that sends. Both share `timeout`."""
     limit, may_be_queued = seconds("timeout", timeout), False
     try:

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import AsyncIterable, Callable, Collection, Iterable, Mapping
 from contextlib import aclosing
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, cast
+from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.errors import OutcomeUnknownError, replaced
@@ -20,7 +20,7 @@ from kraft.sdk.outgoing import (
     epoch_ms,
 )
 from kraft.sdk.runs import in_runs
-from kraft.sdk.typed_topic import K, T, TypedTopic, V, checked_name
+from kraft.sdk.typed_topic import TypedTopic, checked_name
 
 if TYPE_CHECKING:
     import pyarrow
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from kraft.sdk.reading.table import Table
     from kraft.sdk.sender import Pending
 
-AsyncValues: TypeAlias = Iterable[V] | AsyncIterable[V]
+type AsyncValues[V] = Iterable[V] | AsyncIterable[V]
 
 
-class AsyncTopic(TypedTopic[K, V]):
+class AsyncTopic[K, V](TypedTopic[K, V]):
     """A topic with the type `K` of its keys and `V` of its values, from `Client.topic`."""
 
     async def send(
@@ -317,7 +317,7 @@ class AsyncTopic(TypedTopic[K, V]):
 
         return await cancel(self.runtime, self.name, position)
 
-    async def request(
+    async def request[T](
         self,
         value: V,
         *,

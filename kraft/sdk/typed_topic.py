@@ -6,7 +6,7 @@ import re
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from kraft.schemas.prefix import KEY_ID_HEADER, VALUE_ID_HEADER, with_header_prefix
 from kraft.sdk.errors import DeserializationError, SerializationError, UsageError
@@ -24,9 +24,6 @@ from kraft.sdk.serializers import BYTES, Serializer
 if TYPE_CHECKING:
     from kafkawire.batches.columns import RecordHeaders
 
-K = TypeVar("K")
-V = TypeVar("V")
-T = TypeVar("T")
 
 StoredParts = tuple[bytes | None, bytes | None, "RecordHeaders"]
 """The key, the value and the headers of a record."""
@@ -43,7 +40,7 @@ def checked_name(name: str) -> str:
     return name
 
 
-class TypedTopic(Generic[K, V]):
+class TypedTopic[K, V]:
     """The base of `Topic`, on which readers and transactions depend."""
 
     def __init__(self, runtime: ClientRuntime, name: str, key: Serializer[K], value: Serializer[V]) -> None:
@@ -171,7 +168,7 @@ class TypedTopic(Generic[K, V]):
             )
         return None
 
-    def _encode(self, serializer: Serializer[T], content: T, part: str) -> bytes:
+    def _encode[T](self, serializer: Serializer[T], content: T, part: str) -> bytes:
         try:
             data = serializer.encode(content)
             return data if type(data) is bytes else bytes(memoryview(data))

@@ -10,14 +10,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import TypeVar
 
 from kraft.sdk.django_connections import usable_connections
 from kraft.sdk.errors import UsageError
 from kraft.sdk.forks import as_worker, ending_forked_children
 from kraft.sdk.reading.holders import WAITING_THREAD
-
-T = TypeVar("T")
 
 
 class JobInterruptedError(RuntimeError):
@@ -32,7 +29,7 @@ def _plain(result: object) -> object:
     return result
 
 
-def _call_as_worker(function: Callable[[T], object], argument: T) -> object:
+def _call_as_worker[T](function: Callable[[T], object], argument: T) -> object:
     with as_worker(), ending_forked_children(), usable_connections():
         return function(argument)
 
@@ -80,7 +77,7 @@ class WorkerThreads:
         self._idle = threading.Semaphore(0)
         self._is_stopped = False
 
-    async def run(self, function: Callable[[T], object], argument: T) -> object:
+    async def run[T](self, function: Callable[[T], object], argument: T) -> object:
         """Call `function` on a worker, in the caller's context.
 
         A thread cannot be cancelled. A cancellation is raised when the function returns, or after `stop`.

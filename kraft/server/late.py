@@ -5,21 +5,18 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-_Part = TypeVar("_Part")
 
 
-class Late(Generic[_Part]):
+class Late[Part]:
     """A thread imports `module`. Then `build` runs once on the event loop, and imports from that module."""
 
-    def __init__(self, module: str, build: Callable[[], _Part]) -> None:
+    def __init__(self, module: str, build: Callable[[], Part]) -> None:
         self._module = module
         self._build = build
         self._loading = asyncio.Lock()
-        self.built: _Part | None = None
+        self.built: Part | None = None
 
-    async def get(self) -> _Part:
+    async def get(self) -> Part:
         """The part, which the first call builds."""
         async with self._loading:
             if self.built is None:

@@ -136,7 +136,7 @@ async def advertised_problem(advertised: Address, bound: Address) -> str | None:
 async def _resolve(host: str) -> set[str]:
     try:
         return {each["host"] for each in await SharedLookupResolver().resolve(host, family=socket.AF_UNSPEC)}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return set()
 
 

@@ -11,7 +11,6 @@ from kraft.sdk.client import connect as connect_async
 from kraft.sdk.errors import ClientClosedError
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey
 from kraft.sdk.settings import ClientSettings, SettingsSource
-from kraft.sdk.typed_topic import K, V
 from kraft.sync.loop_thread import LoopSource, LoopThread
 from kraft.sync.queue import Queue
 from kraft.sync.reader import Reader, with_blocking_callbacks
@@ -57,33 +56,33 @@ class SyncClient:
     @overload
     def topic(self, name: str) -> Topic[PlainKey, bytes]: ...
     @overload
-    def topic(self, name: str, *, value: ValueType[V]) -> Topic[PlainKey, V]: ...
+    def topic[V](self, name: str, *, value: ValueType[V]) -> Topic[PlainKey, V]: ...
     @overload
-    def topic(self, name: str, *, key: ValueType[K]) -> Topic[K, bytes]: ...
+    def topic[K](self, name: str, *, key: ValueType[K]) -> Topic[K, bytes]: ...
     @overload
-    def topic(self, name: str, *, value: ValueType[V], key: ValueType[K]) -> Topic[K, V]: ...
+    def topic[V, K](self, name: str, *, value: ValueType[V], key: ValueType[K]) -> Topic[K, V]: ...
     @overload
-    def topic(self, name: str, *, value: TypeForm[V]) -> Topic[PlainKey, V]: ...
+    def topic[V](self, name: str, *, value: TypeForm[V]) -> Topic[PlainKey, V]: ...
     @overload
-    def topic(self, name: str, *, value: TypeForm[V], key: ValueType[K]) -> Topic[K, V]: ...
+    def topic[V, K](self, name: str, *, value: TypeForm[V], key: ValueType[K]) -> Topic[K, V]: ...
     def topic(self, name: str, *, value: Any = BYTES, key: Any = PLAIN_KEY) -> Topic[Any, Any]:
         """Name a topic and the types of its values and keys. Nothing is sent to the cluster."""
         return Topic(self._loops, self._client.topic(name, value=value, key=key))
 
     @overload
-    def read(self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
+    def read[K, V](self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
     @overload
     def read(self, topics: TopicNames, **options: Unpack[ReadOptions]) -> Reader[PlainKey, bytes]: ...
     @overload
-    def read(
+    def read[V](
         self, topics: TopicNames, *, value: ValueType[V], **options: Unpack[ReadOptions]
     ) -> Reader[PlainKey, V]: ...
     @overload
-    def read(
+    def read[K](
         self, topics: TopicNames, *, key: ValueType[K], **options: Unpack[ReadOptions]
     ) -> Reader[K, bytes]: ...
     @overload
-    def read(
+    def read[V, K](
         self,
         topics: TopicNames,
         *,
@@ -92,11 +91,11 @@ class SyncClient:
         **options: Unpack[ReadOptions],
     ) -> Reader[K, V]: ...
     @overload
-    def read(
+    def read[V](
         self, topics: TopicNames, *, value: TypeForm[V], **options: Unpack[ReadOptions]
     ) -> Reader[PlainKey, V]: ...
     @overload
-    def read(
+    def read[V, K](
         self, topics: TopicNames, *, value: TypeForm[V], key: ValueType[K], **options: Unpack[ReadOptions]
     ) -> Reader[K, V]: ...
     def read(
@@ -110,7 +109,7 @@ class SyncClient:
         return Reader(self._loop, reader)
 
     @overload
-    def queue(
+    def queue[K, V](
         self, topics: Iterable[Topic[K, V]], name: str, **options: Unpack[QueueOptions]
     ) -> Queue[K, V]: ...
     @overload

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import gevent
 from gevent.event import Event
@@ -21,8 +21,6 @@ from gevent.event import Event
 from kraft.sdk.workers import BlockingJob, WorkerThreads
 from kraft.sync.green_logs import LogRelay
 from kraft.sync.threads import ClientLoop, ClientThreads, Inbox, Lock, unpatched
-
-T = TypeVar("T")
 
 _BLOCKING_WAIT = 0.005
 """Seconds for which a greenlet may stop all greenlets while it waits for the event loop's thread."""
@@ -136,7 +134,7 @@ class _GreenLoop(ClientLoop):
         super().__init__(busy)
         self._logs = logs
 
-    def run_in_executor(self, _: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, _: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Use a new thread, because an executor's greenlets would never get a turn in the loop's thread."""
         job = BlockingJob(partial(func, *args))
         _start_native(partial(_run_quietly, job), self._logs)

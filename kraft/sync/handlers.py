@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from kraft.sdk.errors import HandlerError
 from kraft.sdk.workers import JobInterruptedError
 from kraft.sync.loop_thread import LoopThread
-
-T = TypeVar("T")
 
 
 class BlockingHandling:
@@ -20,7 +18,7 @@ class BlockingHandling:
     `convert` turns the asynchronous SDK's argument into the handler's argument.
     """
 
-    def __init__(
+    def __init__[T](
         self,
         loop: LoopThread,
         handle: Callable[[Callable[[Any], object]], Awaitable[None]],

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, UsageError
 from kraft.sdk.reading.holders import WAITING_THREAD
@@ -26,11 +26,8 @@ from kraft.sdk.runtime import RENEWING, ClientRuntime
 from kraft.sdk.workers import BlockingJob, JobInterruptedError
 from kraft.sync.threads import ClientThreads, Inbox, is_under_gevent, refuse_eventlet
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-class _Call(Generic[T]):
+class _Call[T]:
     """A task on the loop, and the inbox of the thread that waits for the task."""
 
     def __init__(self, function: Callable[[], Awaitable[T]], inbox: Inbox, caller: object) -> None:
@@ -76,7 +73,7 @@ IN_CALLBACK = ContextVar["LoopThread | None"]("kraft.sync.in_callback", default=
 """The loop for which the current thread runs a callback of `in_caller`."""
 
 
-def _call_back(loop: LoopThread, function: Callable[[T], object], argument: T) -> object:
+def _call_back[T](loop: LoopThread, function: Callable[[T], object], argument: T) -> object:
     token = IN_CALLBACK.set(loop)
     try:
         return function(argument)
@@ -137,7 +134,7 @@ class LoopThread:
             self._post(self._forgotten.set)
             self._post(self._stopping.set)
 
-    def call(self, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Await `function` on the loop. Ctrl-C cancels the call, and is raised after the call's clean-up."""
         if self.runtime.is_forked:
             raise ClientClosedError(FORKED)
@@ -166,7 +163,7 @@ class LoopThread:
             raise ClientClosedError(CLOSED)
         return call.task.result()
 
-    def apply(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def apply[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a plain function on the loop."""
 
         async def run() -> T:
@@ -174,27 +171,27 @@ class LoopThread:
 
         return self.call(run)
 
-    def next_of(self, step: Callable[[], Awaitable[T]]) -> T:
+    def next_of[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Call the `__anext__` of an asynchronous iterator; raises StopIteration."""
         try:
             return self.call(step)
         except StopAsyncIteration:
             raise StopIteration from None
 
-    def clean_up(
+    def clean_up[**P](
         self, function: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> None:
         """Like `call`, but does nothing in a closed client or in a forked child."""
         with suppress(ClientClosedError, JobInterruptedError):  # the caller already has the interruption
             self.call(function, *args, **kwargs)
 
-    def in_worker(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
+    def in_worker[T](self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
         """Wrap a blocking function, so that it runs on a worker thread; raises UsageError."""
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise UsageError(f"kraft.sync cannot call {function!r}. Pass a plain function.")
         return lambda argument: self._workers.run(function, argument)
 
-    def in_caller(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
+    def in_caller[T](self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
         """Wrap a blocking callback, so that it runs on the thread whose call has caused the callback."""
         self.in_worker(function)  # checks the function
         function = partial(_call_back, self, function)

@@ -6,10 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from threading import current_thread
-from typing import TYPE_CHECKING, Generic, Self
+from typing import TYPE_CHECKING, Self
 
 from kraft.sdk.reading.loops import watched
-from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling
 from kraft.sync.loop_thread import LoopThread
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from kraft.sdk.queues.tasks import QueueTask
 
 
-class SyncQueue(Generic[K, V]):
+class SyncQueue[K, V]:
     """One worker of a queue: `with topic.queue("resize") as queue`, then `queue.handle(resize)`.
 
     The client's own thread renews the locks, so a task may block for any time. Threads can share a queue.
@@ -110,7 +109,7 @@ class SyncQueue(Generic[K, V]):
         return self._twin.traced(task)
 
 
-class _Tasks(Generic[K, V]):
+class _Tasks[K, V]:
     """The iterator of one loop."""
 
     def __init__(self, queue: SyncQueue[K, V]) -> None:

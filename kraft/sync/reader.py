@@ -8,11 +8,10 @@ from contextlib import AbstractContextManager
 from datetime import datetime
 from functools import partial
 from threading import current_thread
-from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Literal, Self
 
 from kraft.sdk.reading.holders import BlockStart
 from kraft.sdk.reading.loops import LoopEndings, LoopTracer, watched
-from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling
 from kraft.sync.loop_thread import IN_CALLBACK, LoopThread
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
     from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
     from kraft.sdk.runtime import ClientRuntime
     from kraft.sync.threads import Lock
-
-T = TypeVar("T")
 
 
 def with_blocking_callbacks(loop: LoopThread, options: ReadOptions) -> ReadOptions:
@@ -44,7 +41,7 @@ def _locked(runtime: ClientRuntime, busy: Lock, change: Callable[..., None], *ar
             change(*args)
 
 
-class SyncReader(Generic[K, V]):
+class SyncReader[K, V]:
     """The records of some topics: `with topic.read() as records`, then `for record in records`.
 
     One thread reads, and only that thread finishes its records. Other threads may pause, resume and close the
@@ -88,7 +85,7 @@ class SyncReader(Generic[K, V]):
         step = self._in_own_block(self._step).__next__ if self._twin._opens_itself else self._step
         return watched(self, step, current_thread(), self._endings, self._twin._feed.trace_loop)
 
-    def _in_own_block(self, step: Callable[[], T]) -> Iterator[T]:
+    def _in_own_block[T](self, step: Callable[[], T]) -> Iterator[T]:
         self._twin._job.has_block = False
         with self:
             yield from iter(step, None)
@@ -244,7 +241,7 @@ class SyncReader(Generic[K, V]):
         self._loop.call(self._twin.rewind)
 
 
-class _Batches(Generic[K, V]):
+class _Batches[K, V]:
     """The iterator of `SyncReader.batches`."""
 
     def __init__(

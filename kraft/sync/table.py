@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Self
 
 from kraft.sdk.reading.latest_records import TableMapping
-from kraft.sdk.typed_topic import K, V
 from kraft.sync.loop_thread import LoopThread
 
 if TYPE_CHECKING:
     from kraft.sdk.reading.table import AsyncTable
 
 
-class SyncTable(TableMapping[K, V]):
+class SyncTable[K, V](TableMapping[K, V]):
     """The latest value of each key: `prices = topic.table()`, then `prices["tea"]`, on any thread."""
 
     def __init__(self, loop: LoopThread, twin: AsyncTable[K, V]) -> None:

@@ -7,14 +7,12 @@ import selectors
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.workers import BlockingJob, WorkerThreads
 from kraft.system.steady_clock import steady_clock
 from kraft.system.waits import InterruptibleQueue
-
-T = TypeVar("T")
 
 POLL_INTERVAL = 0.001
 """Seconds for which a loop with ready callbacks may go on without a look at its sockets."""
@@ -84,7 +82,7 @@ class ClientLoop(asyncio.SelectorEventLoop):
         self.time = now  # type: ignore[method-assign]
         super().__init__(selector)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         try:
             return super().run_in_executor(executor, func, *args)
         except RuntimeError:  # executors end before `atexit`, where the last flush may resolve a host name

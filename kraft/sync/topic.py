@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeAlias, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from kafkawire.errors import KafkaError
 from kraft.sdk.outgoing import HeadersLike, RecordMetadata
 from kraft.sdk.topic import AsyncTopic
-from kraft.sdk.typed_topic import K, T, V
 from kraft.sync.loop_thread import LoopSource, LoopThread
 from kraft.sync.queue import Queue
 from kraft.sync.reader import Reader, with_blocking_callbacks
@@ -27,10 +26,10 @@ if TYPE_CHECKING:
     from kraft.sdk.reading.records import ConsumerRecord
     from kraft.sdk.sender import Pending, RecordSender
 
-SyncValues: TypeAlias = Iterable[V]
+type SyncValues[V] = Iterable[V]
 
 
-class SyncTopic(SyncTypedTopic[K, V]):
+class SyncTopic[K, V](SyncTypedTopic[K, V]):
     """A topic with the type `K` of its keys and `V` of its values, from `Client.topic`."""
 
     def __init__(self, loops: LoopSource, twin: AsyncTopic[K, V]) -> None:
@@ -183,7 +182,7 @@ class SyncTopic(SyncTypedTopic[K, V]):
         """Withdraw a record of `send(after=...)`. True means that the record will not be delivered."""
         return self._loop.call(self.twin.cancel_delayed, position)
 
-    def request(
+    def request[T](
         self,
         value: V,
         *,

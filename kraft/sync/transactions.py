@@ -6,12 +6,11 @@ from collections.abc import Callable, Iterator
 from datetime import datetime
 from functools import partial
 from threading import current_thread
-from typing import TYPE_CHECKING, Generic, Self
+from typing import TYPE_CHECKING, Self
 
 from kraft.sdk.outgoing import HeadersLike
 from kraft.sdk.reading.holders import BlockStart
 from kraft.sdk.reading.loops import watched
-from kraft.sdk.typed_topic import K, V
 from kraft.sync.background import BackgroundHandler, start_in_background
 from kraft.sync.handlers import BlockingHandling
 from kraft.sync.loop_thread import LoopThread
@@ -30,7 +29,7 @@ class SyncTransaction:
         self._loop = loop
         self._twin = twin
 
-    def send(
+    def send[K, V](
         self,
         topic: SyncTypedTopic[K, V],
         value: V,
@@ -58,7 +57,7 @@ class SyncTransaction:
         )
 
 
-class SyncRecordTransaction(SyncTransaction, Generic[K, V]):
+class SyncRecordTransaction[K, V](SyncTransaction):
     """One input `record` of `Topic.process`. The record's offset and its output are committed together."""
 
     _twin: AsyncRecordTransaction[K, V]
@@ -73,7 +72,7 @@ class SyncRecordTransaction(SyncTransaction, Generic[K, V]):
         self._loop.call(self._twin._commit, self._block.call_site())
 
 
-class SyncProcessor(Generic[K, V]):
+class SyncProcessor[K, V]:
     """The loop of `Topic.process`: `for tx in processor`, optionally inside `with processor`."""
 
     def __init__(self, loop: LoopThread, twin: AsyncProcessor[K, V]) -> None:

@@ -13,14 +13,12 @@ import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from io import BufferedIOBase
-from typing import Any, TypeVar
+from typing import Any
 
 from kraft.system import IS_LINUX
 
-T = TypeVar("T")
 
-
-async def _in_daemon_thread(work: Callable[[], T]) -> T:
+async def _in_daemon_thread[T](work: Callable[[], T]) -> T:
     """A blocked read cannot be cancelled, and must not delay the exit."""
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()
@@ -61,7 +59,7 @@ if sys.platform == "win32":
 
         return await _in_daemon_thread(read)
 
-    async def with_subprocesses(work: Coroutine[Any, Any, T]) -> T:
+    async def with_subprocesses[T](work: Coroutine[Any, Any, T]) -> T:
         """Await work that uses asyncio's subprocesses, and limits its own time."""
         return await _in_daemon_thread(lambda: run(work, asyncio.ProactorEventLoop))
 
@@ -82,7 +80,7 @@ else:
             return await _read_in_thread(stream, most)
         try:
             await _until_readable(stream.fileno())
-        except (OSError, NotImplementedError):  # memory and /dev/null cannot be watched, and never block
+        except OSError, NotImplementedError:  # memory and /dev/null cannot be watched, and never block
             await asyncio.sleep(0)
         return stream.read1(most)
 
@@ -99,12 +97,12 @@ else:
             os.close(descriptor)
         return received
 
-    async def with_subprocesses(work: Coroutine[Any, Any, T]) -> T:
+    async def with_subprocesses[T](work: Coroutine[Any, Any, T]) -> T:
         """Await work that uses asyncio's subprocesses, and limits its own time."""
         return await work
 
 
-def run(work: Coroutine[Any, Any, T], new_loop: Callable[[], asyncio.AbstractEventLoop] = EventLoop) -> T:
+def run[T](work: Coroutine[Any, Any, T], new_loop: Callable[[], asyncio.AbstractEventLoop] = EventLoop) -> T:
     """Like `asyncio.run`, on an `EventLoop`."""
     with asyncio.Runner(loop_factory=new_loop) as runner:
         return runner.run(work)

@@ -8,9 +8,7 @@ import os
 import socket
 import sys
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
+from typing import Any, Final
 
 KEEPALIVE_IDLE_OPTION: Final[int | None] = getattr(
     socket, "TCP_KEEPIDLE", getattr(socket, "TCP_KEEPALIVE", None)
@@ -56,7 +54,7 @@ def native_pair(find: Callable[[str, str], Any]) -> tuple[Any, Any]:
     return first, second
 
 
-async def connect_pair_end(make: Callable[[], P], end: socket.socket) -> P:
+async def connect_pair_end[P: asyncio.BaseProtocol](make: Callable[[], P], end: socket.socket) -> P:
     """Give one end of `socket.socketpair` a transport, and return its protocol."""
     loop = asyncio.get_running_loop()
     if sys.platform == "win32":

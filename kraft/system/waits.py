@@ -6,16 +6,14 @@ import contextlib
 import select
 import sys
 from queue import Empty, SimpleQueue
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 SIGNAL_DELAY: Final = 0.1
 """Seconds after which a wait on Windows returns to the interpreter, which then runs the signals' handlers."""
 
 if sys.platform == "win32":
 
-    class InterruptibleQueue(SimpleQueue[T]):
+    class InterruptibleQueue[T](SimpleQueue[T]):
         """A queue whose `get` waits in short spans."""
 
         def get(self, block: bool = True, timeout: float | None = None) -> T:

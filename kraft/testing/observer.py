@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeVar
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -16,8 +15,6 @@ from kraft.client.cluster import CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.launch.children import concurrently
 from kraft.process.fair_timeout import ProcessIds, fair_timeout
-
-T = TypeVar("T")
 
 FIRST_PAUSE = 0.001
 LAST_PAUSE = 0.05
@@ -37,7 +34,7 @@ class Observer:
         self.timeout = timeout
         self.admin = Admin(client, timeout=timeout)
 
-    async def until(self, condition: Callable[[], Awaitable[T | None]]) -> T:
+    async def until[T](self, condition: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `condition` until it is true, retrying failed requests."""
         pause = FIRST_PAUSE
         async with fair_timeout(self.timeout, self._nodes):

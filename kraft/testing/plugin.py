@@ -136,7 +136,7 @@ def pytest_collection(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object]:
     """Let `simulated` find the running test."""
     RUNNING.append(RunningTest(item, {}))
     yield
@@ -155,7 +155,7 @@ def _our_markers(item: pytest.Item) -> list[pytest.Mark]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport], None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport]]:
     """Add the nodes' last log lines to the report of a failed test."""
     outcome = yield
     shared = (getattr(item, "funcargs", None) or {}).get("kafka_session")

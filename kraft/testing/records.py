@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import TypeVar
 
 from msgspec import ValidationError, structs
 
@@ -21,11 +20,8 @@ from kraft.sdk.reading.records import Batch, Record
 from kraft.sdk.serializers import serializer_for
 from kraft.sdk.typed_topic import checked_name
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-def record(
+def record[V, K](
     value: V,
     *,
     key: K | None = None,
@@ -51,7 +47,7 @@ def record(
     )
 
 
-def task(record: Record[K, V], *, delivery_count: int = 1, priority: int = 0) -> Task[K, V]:
+def task[K, V](record: Record[K, V], *, delivery_count: int = 1, priority: int = 0) -> Task[K, V]:
     """Make a task as a queue's handler gets it: `kraft.testing.task(kraft.testing.record("cat.png"))`.
 
     The task's `outcome` shows a call of `accept`, `release` or `reject`.
@@ -81,7 +77,7 @@ def _stored(part: str, content: object) -> bytes | None:
         raise SerializationError(f"Cannot serialize the {part}: {error}. Correct the {part}.") from error
 
 
-def batch(records: Iterable[Record[K, V]]) -> Batch[K, V]:
+def batch[K, V](records: Iterable[Record[K, V]]) -> Batch[K, V]:
     """Make a batch as `Reader.batches` gives it: `kraft.testing.batch(map(kraft.testing.record, orders))`.
 
     The batch has the first record's topic and partition. Offsets count up from the first record's offset.

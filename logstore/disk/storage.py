@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from kafkawire.aliases import Buffer
 from logstore.disk.dirty_pages import DirtyPages, measure_dirty_pages
@@ -32,8 +32,6 @@ from logstore.system.files import (
     volume_space,
 )
 from logstore.system.write_back import PIECE, begin_write_back, check_written, write_back
-
-T = TypeVar("T")
 
 BLOCK: Final = 4096
 """Bytes that most file systems allocate at a time."""
@@ -264,7 +262,7 @@ class LocalStorage:
     def __init__(self, make_room: MakeRoom | None = None) -> None:
         self._make_room = make_room
 
-    def repeat(self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
+    def repeat[T](self, operation: Callable[[], T], error: OSError, path: str, size: int = 0) -> T:
         """Repeat an operation that failed with `error`, while `MakeRoom` frees space. Raises StorageError.
 
         Each attempt asks for twice as much, since another program may take the space first.

@@ -16,7 +16,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Generator
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.rewriter import empty_batch, placeholder_at
@@ -46,8 +46,6 @@ from logstore.steps import LogStep, LogSteps, run
 
 _BASE_OFFSET: Final = attrgetter("base_offset")
 NOTHING: Final = range(0)
-
-T = TypeVar("T")
 
 
 class RepairAborted(Exception):  # noqa: N818 - not a new error
@@ -95,7 +93,7 @@ class Wanted:
         return self.is_answered
 
 
-RepairSteps = Generator[LogStep | Wanted, None, T]
+type RepairSteps[T] = Generator[LogStep | Wanted, None, T]
 
 
 def repair_segment(
@@ -153,7 +151,7 @@ def _roll_past(content: LogContent, offset: int) -> LogSteps[None]:
         yield busy
 
 
-def _checked(content: LogContent, first: Segment, steps: RepairSteps[T]) -> RepairSteps[T]:
+def _checked[T](content: LogContent, first: Segment, steps: RepairSteps[T]) -> RepairSteps[T]:
     """Take the steps while the log is not truncated, and has the segment `first`."""
     truncations = content.truncations
 

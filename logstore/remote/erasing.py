@@ -39,7 +39,7 @@ def remainder(span: Span, batches: Buffer, aborted: Buffer, start: int) -> Remai
         position, first = kept[0]
         end = position + first.size
         data = _without_records_below(first, view[position:end], start) + view[end:]
-    except (KafkaError, IndexError):
+    except KafkaError, IndexError:
         raise DamagedObjectError(f"{span.content.object_name} has a damaged batch near {start}") from None
     index = AbortedTransactions()
     for transaction in AbortedTransactions.decode(span.base_offset, bytes(aborted)).decided_from(start):

@@ -6,15 +6,12 @@ Whatever refers to bytes in the bucket holds their checksum. So a catalog vouche
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import TypeAlias, TypeVar
 
 import msgspec
 from crc32c import crc32c
 
 from kafkawire.aliases import Buffer
 from kafkawire.steps import run_to_end
-
-T = TypeVar("T")
 
 
 class BucketError(Exception):
@@ -61,13 +58,13 @@ class Extent(msgspec.Struct, frozen=True, array_like=True, gc=False):
             )
 
 
-Reading: TypeAlias = Generator[Extent, Buffer, T]
+type Reading[T] = Generator[Extent, Buffer, T]
 """Work that reads the bucket: it yields extents, and the caller sends their verified bytes."""
 
-AddExtent: TypeAlias = Callable[[bytes], Extent]
+type AddExtent = Callable[[bytes], Extent]
 """Adds bytes to an object that is yet to be uploaded."""
 
 
-def read_with(read: Callable[[Extent], Buffer], reading: Reading[T]) -> T:
+def read_with[T](read: Callable[[Extent], Buffer], reading: Reading[T]) -> T:
     """Finish a reading in this thread. Raises as `read` does."""
     return run_to_end(reading, read)

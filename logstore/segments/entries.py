@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
 from struct import Struct
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
@@ -57,7 +57,6 @@ _SLOTS_AT_ONCE: Final = 512
 _KEPT_PLACES: Final = 32
 
 _ReadAt = Callable[[int, int], bytes]
-_Found = TypeVar("_Found")
 
 
 class Entry(NamedTuple):
@@ -321,7 +320,9 @@ class Entries:
         slots = enumerate((data[at : at + SLOT] for at in range(0, len(data), SLOT)), first)
         return [(number, slot) for number, slot in slots if slot == _seal(slot[:_BODY], seed, number)]
 
-    def _reading(self, read: Callable[[_ReadAt, int], _Found], *, may_wait: bool = True) -> _Found | None:
+    def _reading[Found](
+        self, read: Callable[[_ReadAt, int], Found], *, may_wait: bool = True
+    ) -> Found | None:
         """Call `read` with the file and its number of slots. None if the file is missing or unreadable."""
         storage = self._files.storage
         try:
@@ -344,14 +345,14 @@ class Entries:
             raise _ColdError
         return file.read_at(position, size) if size > 0 else b""
 
-    def _at_hand(
-        self, source: SegmentFile, name: object, read: Callable[[_ReadAt, int], _Found]
-    ) -> _Found | None:
+    def _at_hand[Found](
+        self, source: SegmentFile, name: object, read: Callable[[_ReadAt, int], Found]
+    ) -> Found | None:
         if not self._files.keeps_entries:
             return None
         loads, subject = self._files.loads, (source.version, ENTRIES, name)
         if (load := loads.finished.get(subject)) is not None and load.is_done:
-            outcome: _Found | None = load.outcome
+            outcome: Found | None = load.outcome
             return outcome
         try:
             return self._reading(read, may_wait=loads.read is None)

@@ -202,4 +202,4 @@ class TimeIndex:
 def _ascends(values: array[int]) -> bool:
     """Whether the values ascend strictly. Works in pieces, between which a thread can hand over the GIL."""
     pieces = (values[start : start + _PIECE + 1] for start in range(0, len(values), _PIECE))
-    return all(all(map(lt, piece, piece[1:])) for piece in pieces)
+    return all(all(map(lt, piece, piece[1:], strict=False)) for piece in pieces)

@@ -14,13 +14,11 @@ read waits for the disk, as in a recovery. But no read ever blocks its thread fo
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.disk.page_cache import CachedFile, PageCache
 from logstore.steps import BlockingRead, LogSteps, RemoteLoad
-
-T = TypeVar("T")
 
 MAX_REPEATS: Final = 4
 MAX_LOADS: Final = 64
@@ -117,7 +115,7 @@ class Loads:
         self._loaded: dict[Hashable, list[Hashable]] = {}
         """The subjects that were loaded for each unfinished read."""
 
-    def attempt(self, name: Hashable, read: Callable[[], T]) -> T | Load:
+    def attempt[T](self, name: Hashable, read: Callable[[], T]) -> T | Load:
         """Call `read`, which must change nothing before its last access to a file. Raises as `read` does.
 
         `name` is the same in all attempts of one read.
@@ -136,7 +134,7 @@ class Loads:
             if loaded:
                 self._loaded.pop(name, None)
 
-    def in_steps(self, read: Callable[[], T]) -> LogSteps[T]:
+    def in_steps[T](self, read: Callable[[], T]) -> LogSteps[T]:
         """Attempt `read` until it has a result, with a step for each load."""
         name = object()
         finished: list[DiskLoad] = []
@@ -152,7 +150,7 @@ class Loads:
             for load in finished:
                 load.discard()
 
-    def waiting(self, read: Callable[[], T]) -> T:
+    def waiting[T](self, read: Callable[[], T]) -> T:
         """Call `read`, and let it wait for the disk even within an attempt."""
         outer, self.read = self.read, None
         try:

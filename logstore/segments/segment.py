@@ -11,7 +11,7 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
@@ -36,8 +36,6 @@ _LOOKED_PAST: Final = 16 * 1024
 """Bytes after a read's limit in which the read may look at headers."""
 _REBUILD_CHUNK: Final = 64 * 1024
 _NO_LIMIT: Final = 2**63 - 1
-
-_Found = TypeVar("_Found")
 
 
 class SegmentView(Protocol):
@@ -468,7 +466,7 @@ class Segment:
         """Whether a byte of the file belongs to the known damage."""
         return any(each.position <= position < each.end_position for each in self.damage)
 
-    def at_hand(self, read: Callable[[], _Found]) -> LogSteps[_Found]:
+    def at_hand[Found](self, read: Callable[[], Found]) -> LogSteps[Found]:
         """See `Loads.in_steps`."""
         return self.file.loads.in_steps(read)
 
@@ -549,7 +547,7 @@ class Segment:
         if not checked:
             raise CorruptIndexError(f"no batch that ends at {entry.last_offset} is at {entry.position}")
 
-    def _with_valid_index(self, look_up: Callable[[], _Found]) -> _Found:
+    def _with_valid_index[Found](self, look_up: Callable[[], Found]) -> Found:
         """Run a lookup. If the lookup finds a wrong index entry, rebuild the indexes and try once more."""
         try:
             return look_up()

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from enum import Enum, auto
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, ControlRecord, check_crc, read_header
@@ -32,8 +32,6 @@ _LARGEST_UNCHECKED: Final = 8 << 20
 """Bytes of a batch that is read at once on the word of its length field, which may be corrupt."""
 _BYTES_PER_ENTRY: Final = 512
 """A walk reads one entry for so many bytes of its chunk."""
-
-_Result = TypeVar("_Result")
 
 
 class LogFacts(NamedTuple):
@@ -104,7 +102,7 @@ def walk(
     chunk: int = NEAR,
     headers_only: bool = False,
     locates: bool = True,
-) -> Generator[Found | LogStep, None, None]:
+) -> Generator[Found | LogStep]:
     """Walk an open segment to its present end, from shortly before the offset `start`. Raises StorageError.
 
     With `headers_only`, an entry stands in for its batch, which is not read. Without `locates`, a hole
@@ -203,7 +201,7 @@ class _Walk:
         self._has_more_entries = True
         self._data, self._data_start = memoryview(b""), 0
 
-    def findings(self, *, headers_only: bool, locates: bool) -> Generator[Found | LogStep, None, None]:
+    def findings(self, *, headers_only: bool, locates: bool) -> Generator[Found | LogStep]:
         entries = self._entries
         while self._offset < self._limit:
             if not entries and self._has_more_entries:
@@ -343,7 +341,7 @@ class _Walk:
         self._data, self._data_start = memoryview(data), position
         return self._data[:size]
 
-    def _with_file(self, work: Callable[[_Readable], _Result], size: int = 0) -> LogSteps[_Result]:
+    def _with_file[Result](self, work: Callable[[_Readable], Result], size: int = 0) -> LogSteps[Result]:
         file = self._segment.file
         if self._source is Source.HERE:
             return work(_Readable(file.read_at))
@@ -352,7 +350,7 @@ class _Walk:
         return (yield from _in_thread(partial(work, _Readable(read_at)), size))
 
 
-def _in_thread(work: Callable[[], _Result], size: int) -> LogSteps[_Result]:
+def _in_thread[Result](work: Callable[[], Result], size: int) -> LogSteps[Result]:
     reading = BlockingRead(work, size)
     yield reading
     return reading.result

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain, filterfalse
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -24,7 +24,7 @@ from metadata.topic_index import replaced_numbers
 
 PARTITIONS_PER_STEP: Final = 200
 
-PartitionKey: TypeAlias = tuple[str, int]
+PartitionKey = tuple[str, int]
 """A topic's name and a partition's number."""
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeAlias
 from uuid import UUID
 
 import msgspec
@@ -13,10 +12,10 @@ from metadata.controller.decision import View
 from metadata.disk_use import DiskUse
 from metadata.roster import Roster
 
-ReplicaSizes: TypeAlias = Mapping[str, Mapping[int, int]]
+ReplicaSizes = Mapping[str, Mapping[int, int]]
 """The bytes of one broker's replicas, by topic and partition. A missing replica is small."""
 
-ReplicaKey: TypeAlias = tuple[UUID, int, int]
+ReplicaKey = tuple[UUID, int, int]
 """A topic, a partition and a broker."""
 
 

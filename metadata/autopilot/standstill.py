@@ -44,7 +44,9 @@ class Standstill:
 
     def lasts(self, survey: ReplicaCounts) -> bool:
         """Whether a search in this survey would find the same."""
-        return self._facts == _facts(survey) and all(map(_Amounts.is_near, self._amounts, _amounts(survey)))
+        return self._facts == _facts(survey) and all(
+            map(_Amounts.is_near, self._amounts, _amounts(survey), strict=False)
+        )
 
 
 def _facts(survey: ReplicaCounts) -> object:

@@ -6,14 +6,14 @@ import re
 from enum import Enum, Flag, IntEnum, auto
 from ipaddress import ip_network
 from math import inf, isinf
-from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
+from typing import Final, NamedTuple, Protocol, assert_never
 
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.levels import Level
 
-ConfigValue: TypeAlias = bool | int | float | str | tuple[str, ...] | None
+ConfigValue = bool | int | float | str | tuple[str, ...] | None
 """A typed value. None stands for an unset key without a default."""
 
 INT_MAX: Final = 2**31 - 1

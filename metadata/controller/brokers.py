@@ -154,7 +154,7 @@ def stopped_cleanly(existing: BrokerImage | None, command: RegisterBroker) -> bo
     )
 
 
-def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[MetadataRecord], View, None]:
+def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[MetadataRecord], View]:
     """Raise KafkaError(STALE_BROKER_EPOCH) for a broker that knows more metadata than the quorum has.
 
     The error stops the broker, so a record is committed first. A controller that is behind because it was

@@ -403,7 +403,7 @@ class Controller:
             return (yield from withdraw(view, leaving, lost=lost))
 
     @contextmanager
-    def _as_leaving(self, leaving: frozenset[int]) -> Generator[None, None, None]:
+    def _as_leaving(self, leaving: frozenset[int]) -> Generator[None]:
         """Keep these brokers from leading and from joining an ISR."""
         new = leaving - self._leaving
         self._leaving |= new

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 from msgspec.structs import astuple, replace
@@ -19,8 +19,6 @@ from metadata.new_replicas import takes_new_replicas
 from metadata.quotas.buckets import DEFAULT_WINDOWS, Windows
 from metadata.records import MetadataRecord
 
-R_co = TypeVar("R_co", covariant=True)
-
 _MIN_ISR: Final = TOPIC_KEYS["min.insync.replicas"]
 _UNCLEAN: Final = TOPIC_KEYS["unclean.leader.election.enable"]
 
@@ -31,14 +29,14 @@ class RandomSource(Protocol):
     def getrandbits(self, k: int, /) -> int: ...
 
 
-class Decision(msgspec.Struct, Generic[R_co], frozen=True):
+class Decision[R](msgspec.Struct, frozen=True):
     """Records to append atomically, and the reply to send after their commit.
 
     A decision without records may depend on in-flight records, so its reply must wait for their commit.
     """
 
     records: Sequence[MetadataRecord]
-    reply: R_co
+    reply: R
 
 
 class Progress(list[MetadataRecord]):
@@ -49,7 +47,7 @@ class Progress(list[MetadataRecord]):
         self.reply = reply
 
 
-DecisionSteps = Generator[Sequence[MetadataRecord], "View", Decision[R_co]]
+type DecisionSteps[R] = Generator[Sequence[MetadataRecord], "View", Decision[R]]
 """A long decision, split into short steps.
 
 Each step yields records that leave a valid state, or no records just to pause. The generator resumes with the

@@ -6,7 +6,6 @@ make contact.
 
 from __future__ import annotations
 
-from typing import TypeAlias
 from uuid import UUID
 
 import msgspec
@@ -39,7 +38,7 @@ class Disconnected(msgspec.Struct, frozen=True):
     until: float
 
 
-Contact: TypeAlias = Unconfirmed | Alive | Disconnected
+Contact = Unconfirmed | Alive | Disconnected
 
 
 class BrokerSession(msgspec.Struct, frozen=True):

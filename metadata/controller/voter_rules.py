@@ -6,7 +6,7 @@ The quorum itself refuses unsafe changes. The errors are those of Kafka's reques
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 from uuid import UUID
 
 import msgspec
@@ -17,7 +17,7 @@ from metadata.levels import KRAFT_VERSION
 from metadata.records import ControllerMark, ControllerMarkRecord
 from metadata.roster import Roster, RosterEntry
 
-Marks: TypeAlias = Mapping[int, ControllerMarkRecord]
+Marks = Mapping[int, ControllerMarkRecord]
 LEFT_AFTER: Final = 5.0
 """Seconds of silence after which a voter loses its vote to a learner that waits for one."""
 
@@ -34,7 +34,7 @@ class RemoveLostVoter(msgspec.Struct, frozen=True):
     voter: RosterEntry
 
 
-VoterRepair: TypeAlias = Promote | RemoveLostVoter | ControllerMarkRecord
+VoterRepair = Promote | RemoveLostVoter | ControllerMarkRecord
 
 
 def was_removed(marks: Marks, node_id: int, directory_id: UUID) -> bool:

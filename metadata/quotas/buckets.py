@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
-
-B = TypeVar("B", bound="TokenBucket | RateBucket")
 
 MAX_BUCKETS: Final = 20_000
 """Buckets of one kind of quota. Each takes one or two kilobytes."""
@@ -159,7 +157,7 @@ class RateBucket:
             self._total = sum([each.amount for each in samples])
 
 
-class Buckets(Generic[B]):
+class Buckets[B: TokenBucket | RateBucket]:
     """The buckets of one kind of quota. Beyond MAX_BUCKETS, the least recently used bucket is forgotten."""
 
     def __init__(self, make: Callable[[Windows], B], windows: Windows) -> None:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
-Part: TypeAlias = bytes | tuple[int, int]
+Part = bytes | tuple[int, int]
 """New bytes, or the position and the size of a range of the base."""
 
 _CHUNK: Final = re.compile(rb".{1,16}[^\x00-\x0f]{0,112}", re.DOTALL)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -34,8 +34,6 @@ from metadata.records import (
 from metadata.serde import encode_record
 from replication.backups.catalog import Catalog
 from replication.backups.fresh_ids import id_records
-
-_T = TypeVar("_T")
 
 EPOCH_MARGIN: Final = 100_000
 """Leader epochs that are skipped beyond the known epochs, and one more for each second since the point."""
@@ -126,8 +124,8 @@ def _weight(topic: BackedUpTopic) -> int:
     return configs + topic.partitions * (COMMAND_BYTES // MAX_PARTITIONS_PER_BATCH)
 
 
-def _in_batches(weighted: Iterable[tuple[_T, int]]) -> Iterator[tuple[_T, ...]]:
-    batch: list[_T] = []
+def _in_batches[T](weighted: Iterable[tuple[T, int]]) -> Iterator[tuple[T, ...]]:
+    batch: list[T] = []
     total = 0
     for item, weight in weighted:
         batch.append(item)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from struct import Struct
 from struct import error as StructError  # noqa: N812 - an exception class
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from msgspec.structs import asdict
@@ -29,10 +29,8 @@ MAX_EPOCH_STARTS: Final = 1000
 
 _HEAD_SIZE: Final = Struct(">I")
 
-M = TypeVar("M")
 
-
-def decode_as(value: object, message_class: type[M]) -> M:
+def decode_as[M](value: object, message_class: type[M]) -> M:
     """Convert a CBOR value; raises KafkaError INVALID_REQUEST if `value` is malformed."""
     try:
         return msgspec.convert(value, message_class, builtin_types=(bytes,))

@@ -241,7 +241,7 @@ class PartitionCopy:
 
     def take(
         self, records: memoryview, start: int, end: int, now: float, now_ms: int
-    ) -> Generator[Busy | None, None, None]:
+    ) -> Generator[Busy | None]:
         """Take the response to a fetch at `position`, in steps. `start` and `end` are the source's range."""
         position = self._position
         if position is None or not self.is_current:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 from hypothesis import HealthCheck, assume, given, settings
@@ -32,7 +31,6 @@ from chaos.judge.history import (
 from tests.example_counts import scaled
 
 YES, NO, MAYBE = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.UNKNOWN
-Candidate = TypeVar("Candidate")
 PARTITIONS = [("t", 0), ("t", 1), ("copies", 0)]
 MARKER = -1
 
@@ -259,7 +257,7 @@ class Plant:
         self.sent = {event.record: event for event in self.events if isinstance(event, Sent)}
         self.settled = {event.record: event for event in self.events if isinstance(event, Settled)}
 
-    def one(self, candidates: list[Candidate]) -> Candidate:
+    def one[Candidate](self, candidates: list[Candidate]) -> Candidate:
         assume(candidates)
         return self.rng.choice(candidates)
 

@@ -108,7 +108,7 @@ class FakeCluster:
                     if response is None:
                         break
                     writer.write(response)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 pass
             finally:
                 self._writers.discard(writer)

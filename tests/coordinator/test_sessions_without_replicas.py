@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Awaitable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -18,8 +18,6 @@ from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator
 from metadata.image import CONSUMER_OFFSETS
 from tests.background import running
-
-T = TypeVar("T")
 
 
 class Scene:
@@ -41,7 +39,7 @@ class Scene:
         replica.follow()
         self.coordinator.runtime.reconcile()
 
-    async def committed(self, reply: Awaitable[T]) -> T:
+    async def committed[T](self, reply: Awaitable[T]) -> T:
         """The reply; the follower fetches until it comes."""
         future = asyncio.ensure_future(reply)
         while not future.done():

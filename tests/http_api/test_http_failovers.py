@@ -61,7 +61,7 @@ async def test_the_leaders_death_loses_and_repeats_nothing(scene: Scene) -> None
             page = await third.read("q", f"offset={2 + len(read)}&timeout_ms=60000")
             read.update((each["offset"], each["value"]) for each in page["records"])
 
-    traffic = asyncio.gather(follow(), *map(write, "abcd", (second, third) * 2))
+    traffic = asyncio.gather(follow(), *map(write, "abcd", (second, third) * 2, strict=True))
     await until(lambda: len(written) > 10 or traffic.done())
     await cluster.processes[leader].kill()
     await traffic

@@ -11,7 +11,6 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -21,8 +20,6 @@ from kraft.client.consumer import Consumer, TopicPartition
 from kraft.client.producer import IdempotentProducer
 from kraft.launch.children import reserve_port
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
-
-T = TypeVar("T")
 
 pytestmark = pytest.mark.xdist_group("node-without-access")
 
@@ -54,7 +51,7 @@ os.execv(sys.executable, [sys.executable, "-m", "kraft", *sys.argv[1:]])
 SECRET = "0" * 32
 
 
-async def with_a_node(directory: Path, work: Callable[[str], Awaitable[T]]) -> T:
+async def with_a_node[T](directory: Path, work: Callable[[str], Awaitable[T]]) -> T:
     """Run one node with both roles, and do something with it."""
     plan = plan_cluster(1, 1, directory)
     async with LocalCluster(plan, {"cluster.secret": SECRET}) as nodes:

@@ -65,7 +65,7 @@ def test_a_random_avro_schema_that_registers_writes_and_reads():
         try:
             types = parse(SchemaType.AVRO, text, referenced, is_stored=True)._types
             sent, shown = avro_sample(types, types.root)
-        except (InvalidSchemaError, RecursionError):
+        except InvalidSchemaError, RecursionError:
             continue
         data = value_writer(SchemaType.AVRO, text, referenced)(json.dumps(sent).encode())
         assert json.loads(read_avro(ParsedAvro(text, referenced.values()), data)) == shown, text

@@ -33,7 +33,7 @@ class Caller:
             async with asyncio.timeout(60):
                 size = re.findall(rb"Content-Length: (\d+)", await self.reader.readuntil(b"\r\n\r\n"))
                 return await self.reader.readexactly(int(size[0]))
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return None
 
     async def post(self, body: bytes = b"", headers: bytes = b"") -> bytes | None:

@@ -17,7 +17,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, zip_longest
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import pytest
 from _pytest.runner import runtestprotocol
@@ -27,8 +27,6 @@ from chaos.simulation.planting import fits
 from logstore.disk.memory import MemoryStorage
 from tests.syncs.real_disk import RealDisk
 from tests.syncs.sites import EXCUSE, ROOT, Site, all_sites, remove, watch
-
-T = TypeVar("T")
 
 _HERE = ROOT / "tests" / "syncs"
 _POWER_LOSS = "power loss"
@@ -101,7 +99,7 @@ def pytest_runtestloop(session: pytest.Session) -> bool:
     return True
 
 
-def _in_fork(seconds: float | None, work: Callable[..., T], *arguments: object) -> T | None:
+def _in_fork[T](seconds: float | None, work: Callable[..., T], *arguments: object) -> T | None:
     """None if the work takes longer. Raises EOFError if the fork dies."""
     context = multiprocessing.get_context("fork")
     results, result = context.Pipe(duplex=False)

@@ -165,7 +165,7 @@ class SimulatedClient:
         try:
             await (producer.commit() if commit else producer.abort())
             outcome = Outcome.ACKNOWLEDGED
-        except (AbortableTransactionError, FatalTransactionError):
+        except AbortableTransactionError, FatalTransactionError:
             outcome = Outcome.REFUSED if commit else Outcome.UNKNOWN
             raise
         finally:

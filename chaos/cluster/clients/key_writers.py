@@ -84,7 +84,7 @@ class KeyWriter(SimulatedClient):
                 commit = Outcome.UNKNOWN
                 await producer.commit()
                 commit = Outcome.ACKNOWLEDGED
-        except (AbortableTransactionError, FatalTransactionError):
+        except AbortableTransactionError, FatalTransactionError:
             commit = Outcome.REFUSED
             raise
         finally:

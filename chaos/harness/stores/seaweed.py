@@ -136,7 +136,7 @@ def _status(port: int, method: str, path: str, body: bytes | None = None) -> int
         try:
             connection.request(method, path, body)
             return connection.getresponse().status
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return None
 
 

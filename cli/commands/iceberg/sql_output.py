@@ -70,5 +70,5 @@ def _table(result: pa.Table) -> Table:
         return Styled("NULL", "dim", is_right_aligned) if text is None else Styled(text, "", is_right_aligned)
 
     are_numbers = [is_number(field.type) for field in result.schema]
-    rows = [tuple(map(cell, row, are_numbers)) for row in as_texts(result)]
+    rows = [tuple(map(cell, row, are_numbers, strict=False)) for row in as_texts(result)]
     return Table(result.column_names, rows, Remark("No rows."))

@@ -229,7 +229,7 @@ async def _prepare(
     return scan
 
 
-async def _steps(session: Invocation, scan: TopicsScan) -> AsyncGenerator[list[ReadRecord], None]:
+async def _steps(session: Invocation, scan: TopicsScan) -> AsyncGenerator[list[ReadRecord]]:
     """Yield the matches, and warn at once of vanished and undecodable records."""
     warned: tuple[str, ...] = ()
     async with aclosing(scan.records()) as steps:

@@ -67,6 +67,6 @@ def _holds_within(seconds: float, holds: Callable[[], bool]) -> bool:
 def _is_open(host: str, port: int) -> bool:
     try:
         socket.create_connection((host, port), timeout=1).close()
-    except (OSError, OverflowError, UnicodeError):
+    except OSError, OverflowError, UnicodeError:
         return False
     return True

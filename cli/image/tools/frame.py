@@ -209,7 +209,7 @@ def run_tool(work: Callable[[], Awaitable[int | None]]) -> int:
 
     try:
         return run_with_lookups(run())
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         return _INTERRUPTED
     except FAILURES as failure:
         if is_broken_pipe(failure):  # as in `| grep -q orders`, where Kafka's tools succeed

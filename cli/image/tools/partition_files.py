@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -18,15 +18,12 @@ class ListedPartition(msgspec.Struct):
     partition: int
 
 
-Entry = TypeVar("Entry", bound=ListedPartition)
-
-
-class _File(msgspec.Struct, Generic[Entry]):
+class _File[Entry: ListedPartition](msgspec.Struct):
     partitions: list[Entry]
     version: Literal[1] = 1
 
 
-def read_partitions(file: str, entry: type[Entry]) -> list[Entry]:
+def read_partitions[Entry: ListedPartition](file: str, entry: type[Entry]) -> list[Entry]:
     """The entries of a file. Raises OperationError."""
     try:
         entries = msgspec.json.decode(read_text(Path(file)), type=_File[entry]).partitions  # type: ignore[valid-type]

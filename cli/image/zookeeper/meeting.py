@@ -20,7 +20,7 @@ import zlib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -48,8 +48,6 @@ _WITHOUT_ZOOKEEPER: Final = (
     "Start ZooKeeper, or list the brokers in KAFKA_CONTROLLER_QUORUM_VOTERS, as docs/containers.md shows. "
     "For a single broker, set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
 )
-
-_Stored = TypeVar("_Stored", Roll, Broker)
 
 
 def root_of(chroot: str, name: str = "/kraft-node-cluster") -> str:
@@ -223,7 +221,7 @@ class Meeting:
                 brokers[name] = self._decoded(entry, Broker)
         return brokers
 
-    def _decoded(self, data: bytes, kind: type[_Stored]) -> _Stored:
+    def _decoded[Stored: (Roll, Broker)](self, data: bytes, kind: type[Stored]) -> Stored:
         try:
             return msgspec.json.decode(data, type=kind)
         except msgspec.DecodeError:
@@ -271,6 +269,6 @@ class Meeting:
 def _responds(address: Address) -> bool:
     try:
         socket.create_connection(address, _PAUSE).close()
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     return True

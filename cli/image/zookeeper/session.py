@@ -151,7 +151,7 @@ def first_session(servers: list[Address], timeout_ms: int) -> Session | Silence:
     for server in servers:
         try:
             return Session(server, timeout_ms)
-        except (socket.gaierror, UnicodeError):
+        except socket.gaierror, UnicodeError:
             silences.add(Silence.NO_HOST)
         except OSError as error:
             # A ZooKeeper that is still starting accepts connections, and closes them.

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from textual.strip import Strip
 
 from cli.terminal.tables import Cell, Styled, count
 from cli.top.drawing.lines import fitted, line
-
-T = TypeVar("T")
 
 _GAP: Final = line("  ")
 _SMALLEST_WIDTH: Final = 4
@@ -20,7 +18,7 @@ _READABLE_WIDTH: Final = 44
 """Optional columns are hidden before a text is cut to fewer cells than this."""
 
 
-class Column(NamedTuple, Generic[T]):
+class Column[T](NamedTuple):
     """A column with a `number` is sorted by that number, is aligned to the right, and is not cut."""
 
     title: str
@@ -29,7 +27,7 @@ class Column(NamedTuple, Generic[T]):
     optional: bool = False
 
 
-def numbers(
+def numbers[T](
     title: str,
     number: Callable[[T], float | None],
     show: Callable[[float | None], Cell] = count,
@@ -40,12 +38,12 @@ def numbers(
     return Column(title, lambda item: show(number(item)), number, optional)
 
 
-def digits(title: str, number: Callable[[T], int | None], *, optional: bool = False) -> Column[T]:
+def digits[T](title: str, number: Callable[[T], int | None], *, optional: bool = False) -> Column[T]:
     """A column of ids or offsets, which have no separators."""
     return Column(title, number, number, optional)
 
 
-def fit_widths(columns: Sequence[Column[T]], wanted: Sequence[int], room: int) -> dict[int, int]:
+def fit_widths[T](columns: Sequence[Column[T]], wanted: Sequence[int], room: int) -> dict[int, int]:
     """The widths by column index. Optional columns are cut and hidden, from the right, before others."""
     widths = dict(enumerate(wanted))
 
@@ -66,7 +64,7 @@ def fit_widths(columns: Sequence[Column[T]], wanted: Sequence[int], room: int) -
     return capped(max(_SMALLEST_WIDTH, first_too_wide - 1))
 
 
-def row_line(columns: Sequence[Column[T]], cells: Sequence[Strip], widths: dict[int, int]) -> Strip:
+def row_line[T](columns: Sequence[Column[T]], cells: Sequence[Strip], widths: dict[int, int]) -> Strip:
     """The cells of the columns in `widths`, aligned."""
     parts: list[Strip] = []
     for index, width in widths.items():
@@ -74,7 +72,7 @@ def row_line(columns: Sequence[Column[T]], cells: Sequence[Strip], widths: dict[
     return Strip.join(parts[1:])
 
 
-def cells_of(columns: Sequence[Column[T]], items: Sequence[T]) -> list[list[Strip]]:
+def cells_of[T](columns: Sequence[Column[T]], items: Sequence[T]) -> list[list[Strip]]:
     """The titles, then a row for each item."""
     titles = [line(Styled(column.title, "bold")) for column in columns]
     return [titles, *([line(column.cell(item)) for column in columns] for item in items)]
@@ -85,7 +83,7 @@ def widest(rows: Sequence[Sequence[Strip]]) -> list[int]:
     return [max(cell.cell_length for cell in column) for column in zip(*rows, strict=True)]
 
 
-def table_lines(columns: Sequence[Column[T]], items: Sequence[T], width: int) -> list[Strip]:
+def table_lines[T](columns: Sequence[Column[T]], items: Sequence[T], width: int) -> list[Strip]:
     """A table without a selection. A table without items has no lines."""
     if not items:
         return []

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Sequence
-from typing import Generic, TypeVar
 
 from textual.strip import Strip
 
 from cli.terminal.tables import Styled, escaped
 from cli.top.drawing.columns import Column, cells_of, fit_widths, row_line, widest
 from cli.top.drawing.lines import STYLE_SEQUENCE, fitted, line, painted
-
-T = TypeVar("T")
 
 
 def matcher(words: str) -> Callable[[str], bool]:
@@ -55,7 +52,7 @@ class Pane(ABC):
         return [fitted(each.crop(self.shift), width) for each in lines]
 
 
-class TablePane(Pane, Generic[T]):
+class TablePane[T](Pane):
     """Rows with a selection, which stays on the item of the same `identity` when the rows change.
 
     With `follows_top`, a selection in the first row stays in the first row.
@@ -139,7 +136,8 @@ class TablePane(Pane, Generic[T]):
                 title=column.title + "↑↓"[self._is_descending], optional=False
             )
         rows = cells_of(columns, self.rows[self._top : self._top + self.page])
-        self._wanted = list(map(max, self._wanted, widest(rows)))  # shrinking columns would jitter
+        # Shrinking columns would jitter.
+        self._wanted = list(map(max, self._wanted, widest(rows), strict=False))
         widths = dict(enumerate(self._wanted)) if self.shift > 0 else fit_widths(columns, self._wanted, width)
         lines = self._shifted([row_line(columns, row, widths) for row in rows], width)
         if self.rows:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from textual.strip import Strip
 
@@ -17,8 +17,6 @@ from cli.top.prompt import InputLine
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.units import format_time
 from kraft.admin.operations.watching.watcher import ClusterView, ClusterWatcher
-
-T = TypeVar("T")
 
 
 class KeyAction(NamedTuple):
@@ -129,7 +127,7 @@ class TextView(TopView):
         super().__init__(navigator, title, TextPane())
 
 
-class TableView(TopView, Generic[T]):
+class TableView[T](TopView):
     """A table between a summary and the details of the selected row. `empty` replaces missing rows."""
 
     pane: TablePane[T]

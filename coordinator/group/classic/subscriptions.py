@@ -50,7 +50,7 @@ def subscribed_topics(members: Iterable[bytes]) -> frozenset[str] | None:
             if reader.int16() < 0:
                 return None
             topics.update(reader.string() for _ in reader.items())
-        except (IndexError, struct.error, UnicodeDecodeError, KafkaError):
+        except IndexError, struct.error, UnicodeDecodeError, KafkaError:
             return None
         before = metadata[_VERSION_SIZE : reader.position]
     return frozenset(topics)

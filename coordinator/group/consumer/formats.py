@@ -25,7 +25,7 @@ import struct
 from collections.abc import Callable, Iterable
 from enum import IntEnum
 from struct import Struct
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 from coordinator.group.commands import Protocol
 from coordinator.group.consumer.members import (
@@ -75,7 +75,6 @@ _NO_TAGS = b"\x00"
 _STATES = frozenset(map(int, MemberState))
 _NO_PROGRESS = CurrentAssignment()
 
-T = TypeVar("T")
 _TopicEntry = tuple[tuple[int, ...], tuple[int, ...]]
 """A member's partition numbers in one topic, and their assignment epochs if any are recorded."""
 
@@ -229,7 +228,7 @@ def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
             return None
 
 
-def _value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
+def _value[T](value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
     def read_whole(reader: FieldReader) -> T:
         found = read(reader)
         reader.tags()
@@ -238,7 +237,7 @@ def _value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
     return read_value(value, read_whole)
 
 
-def read_value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
+def read_value[T](value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
     """Decode a value with `read`, which must also read the trailing tagged fields."""
     if value is None:
         return None

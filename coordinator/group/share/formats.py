@@ -22,7 +22,7 @@ import struct
 from collections.abc import Mapping
 from enum import IntEnum
 from struct import Struct
-from typing import Final, TypeVar
+from typing import Final
 
 from coordinator.decision import LogRecord
 from coordinator.group.consumer.formats import (
@@ -38,8 +38,6 @@ from coordinator.group.share.group import Current, ShareGroup, ShareMember, Stor
 from kafkawire.codec.primitives import compact_nullable
 from kafkawire.codec.reader import FieldReader
 from kafkawire.errors import ErrorCode, KafkaError
-
-T = TypeVar("T")
 
 
 class _Key(IntEnum):
@@ -160,7 +158,7 @@ def _apply(group: ShareGroup, kind: int, key: FieldReader, value: bytes | None) 
             group.checked = None
 
 
-def _put(by_member: dict[str, T], member_id: str, value: T | None) -> None:
+def _put[T](by_member: dict[str, T], member_id: str, value: T | None) -> None:
     if value is None:
         by_member.pop(member_id, None)
     else:

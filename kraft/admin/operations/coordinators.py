@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -26,10 +26,6 @@ from kraft.client.coordinators import MOVED, CoordinatorType
 class _Listing(Protocol):
     error_code: int
 
-
-L = TypeVar("L", bound=_Listing)
-R = TypeVar("R")
-V = TypeVar("V")
 
 MAX_IDS: Final = 2000
 """Ids in one round of requests, which bounds the size of a response."""
@@ -63,7 +59,7 @@ _SINGLES_AT_ONCE: Final = 50
 """Requests for single ids that are in flight on one connection."""
 
 
-class CoordinatorQuery(msgspec.Struct, Generic[R, V], frozen=True):
+class CoordinatorQuery[R, V](msgspec.Struct, frozen=True):
     """A request about some ids. `split` turns a response into (id, error code, value) for each id.
 
     Versions before `batched_since` take one id, and their responses do not name the id.
@@ -77,7 +73,7 @@ class CoordinatorQuery(msgspec.Struct, Generic[R, V], frozen=True):
     batched_since: int = 0
 
 
-class CoordinatorResults(msgspec.Struct, Generic[V], frozen=True):
+class CoordinatorResults[V](msgspec.Struct, frozen=True):
     """A value or a failure for each id."""
 
     values: dict[str, V]
@@ -108,7 +104,7 @@ class Coordinators:
         self._kind = kind
         self._timeout = timeout or target.timeout
 
-    async def ask(self, ids: Sequence[str], query: CoordinatorQuery[R, V]) -> CoordinatorResults[V]:
+    async def ask[R, V](self, ids: Sequence[str], query: CoordinatorQuery[R, V]) -> CoordinatorResults[V]:
         """Ask about many ids. A request is repeated while its coordinator moves or loads."""
         results: CoordinatorResults[V] = CoordinatorResults({}, {})
         pending = list(dict.fromkeys(ids))
@@ -126,14 +122,14 @@ class Coordinators:
         await repeat_until(attempt, bool, self._timeout)
         return results
 
-    async def ask_one(
+    async def ask_one[R](
         self, name: str, key: ApiKey, request: object, response: type[R], code: Callable[[R], int]
     ) -> R:
         """Ask about one id. Raises OperationError if `code` finds an error in the response."""
         query = CoordinatorQuery(key, lambda _: request, response, lambda got: [(name, code(got), got)])
         return (await self.ask([name], query)).require(name)
 
-    async def _ask_once(
+    async def _ask_once[R, V](
         self, ids: list[str], query: CoordinatorQuery[R, V], results: CoordinatorResults[V]
     ) -> None:
         if unknown := [name for name in ids if name not in self.brokers]:
@@ -167,7 +163,7 @@ class Coordinators:
             else:
                 results.values[name] = value
 
-    async def _ask_alone(self, broker: int, query: CoordinatorQuery[R, V], name: str) -> R:
+    async def _ask_alone[R, V](self, broker: int, query: CoordinatorQuery[R, V], name: str) -> R:
         request = query.request([name])
         return await ask_broker(
             self._target, broker, query.key, request, query.response, since=query.since, timeout=self._timeout
@@ -205,7 +201,7 @@ class Coordinators:
         return response.coordinators
 
 
-async def _each_alone(ids: Sequence[str], ask: Callable[[str], Awaitable[R]]) -> CoordinatorResults[R]:
+async def _each_alone[R](ids: Sequence[str], ask: Callable[[str], Awaitable[R]]) -> CoordinatorResults[R]:
     """Ask about each id. After a failed request, the ids that were not asked yet share that failure."""
     results: CoordinatorResults[R] = CoordinatorResults({}, {})
 
@@ -229,7 +225,7 @@ def _needed(key: ApiKey, code: int) -> str:
     return on_topic if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED else on_id
 
 
-async def ask_all_coordinators(
+async def ask_all_coordinators[L: _Listing](
     target: Target, kind: CoordinatorType, key: ApiKey, request: object, response: type[L]
 ) -> tuple[dict[int, L], list[str]]:
     """Send a listing request to each broker. Returns the responses by broker, and the gaps in the listing."""

@@ -6,14 +6,14 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.private.call import A, PrivateCall, R
+from kafkawire.private.call import PrivateCall
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
 from kraft.admin.operations.errors import FailureKind, OperationError, check, translated
 from kraft.admin.operations.requests import api_version, ask_any, ask_broker, ask_controller, timeout_ms
 from kraft.admin.operations.target import Target
 
 
-async def ask_private(
+async def ask_private[A, R](
     target: Target,
     call: PrivateCall[A, R],
     argument: A,

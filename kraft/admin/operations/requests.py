@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -30,9 +30,7 @@ from kraft.admin.operations.target import Target
 from kraft.client.connections import CONNECTION_FAILURES, Connection, failure_reason
 from kraft.client.retries import Backoff, RetryPolicy
 
-Reply = TypeVar("Reply")
-R = TypeVar("R")
-Codes = Callable[[R], Iterable[int]]
+type Codes[R] = Callable[[R], Iterable[int]]
 
 TRANSIENT: Final = frozenset(
     {
@@ -53,7 +51,7 @@ _UNKNOWN_OUTCOME: Final = (
 )
 
 
-class BrokerResponses(msgspec.Struct, Generic[R], frozen=True):
+class BrokerResponses[R](msgspec.Struct, frozen=True):
     """The response or the failure of each broker, by id."""
 
     responses: dict[int, R]
@@ -78,7 +76,7 @@ def check_lengths(texts: Iterable[str]) -> None:
             raise invalid(f"{shortened(text, 20)} is too long", advice, ErrorCode.INVALID_REQUEST)
 
 
-async def repeat_until(
+async def repeat_until[R](
     attempt: Callable[[], Awaitable[R]], is_final: Callable[[R], bool], timeout: float
 ) -> R:
     """Retry `attempt` with backoff. Returns the first final result, or the last result at the timeout."""
@@ -92,7 +90,7 @@ async def repeat_until(
     return result
 
 
-async def retry_while_unavailable(target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
+async def retry_while_unavailable[R](target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
     """Retry `attempt` while the cluster is unavailable, within the timeout. The attempt may act twice."""
 
     async def outcome() -> R | OperationError:
@@ -110,7 +108,7 @@ async def retry_while_unavailable(target: Target, attempt: Callable[[], Awaitabl
     return result
 
 
-async def ask_broker(
+async def ask_broker[R](
     target: Target,
     broker_id: int,
     key: ApiKey,
@@ -143,7 +141,7 @@ async def ask_broker(
     return await repeat_until(attempt, lambda result: _is_settled(result, codes), seconds)
 
 
-async def ask_brokers(
+async def ask_brokers[R](
     target: Target,
     key: ApiKey,
     requests: Mapping[int, object],
@@ -179,7 +177,7 @@ async def ask_brokers(
     )
 
 
-async def ask_all(
+async def ask_all[R](
     target: Target,
     key: ApiKey,
     request: object,
@@ -193,7 +191,7 @@ async def ask_all(
     return await ask_brokers(target, key, requests, response, since=since, codes=codes)
 
 
-async def ask_any(
+async def ask_any[R](
     target: Target,
     key: ApiKey,
     request: object,
@@ -212,7 +210,7 @@ async def ask_any(
     return await repeat_until(attempt, lambda result: _is_settled(result, codes), target.timeout)
 
 
-async def ask_controller(
+async def ask_controller[R](
     target: Target,
     key: ApiKey,
     request: object,
@@ -238,7 +236,7 @@ async def ask_controller(
     return await repeat_until(attempt, lambda result: _is_settled(result, codes), target.timeout)
 
 
-async def wait_until_visible(
+async def wait_until_visible[R](
     target: Target, key: ApiKey, request: object, response: type[R], shows: Callable[[R], bool]
 ) -> bool:
     """Repeat a read until each responding broker `shows` a change. Returns False after the timeout."""
@@ -259,7 +257,7 @@ async def api_version(target: Target, key: ApiKey) -> int:
     return connection.version(key) if connection.supports(key) else -1
 
 
-async def _ask_in_turn(
+async def _ask_in_turn[R](
     target: Target, key: ApiKey, request: object, response: type[R], timeout: float | None
 ) -> R:
     _check_lock(target, key, request)
@@ -269,7 +267,7 @@ async def _ask_in_turn(
     return result
 
 
-def _is_settled(result: R, codes: Codes[R] | None) -> bool:
+def _is_settled[R](result: R, codes: Codes[R] | None) -> bool:
     return codes is None or TRANSIENT.isdisjoint(codes(result))
 
 
@@ -338,7 +336,7 @@ def _no_response_error(
     return OperationError(FailureKind.UNAVAILABLE, reason, advice)
 
 
-async def ask_knowing_brokers(
+async def ask_knowing_brokers[Reply](
     target: Target, brokers: Iterable[int], call: PrivateCall[Nothing, Reply]
 ) -> BrokerResponses[Reply]:
     """The replies to a private call that needs DESCRIBE. A broker without the call is no failure."""

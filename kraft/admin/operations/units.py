@@ -76,7 +76,7 @@ def parse_time_ms(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     try:
         moment = _calendar_time(words, datetime.fromtimestamp(now_ms / 1000, zone))
         return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone).timestamp() * 1000))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid(
             f"{text!r} is not a time", "Write it like '2h ago', 14:30 or 2025-01-31T14:30:00Z."
         ) from None
@@ -118,6 +118,6 @@ def format_time(timestamp_ms: int, zone: tzinfo | None = None) -> str:
     """ISO 8601 with milliseconds and offset, by default local. Beyond the calendar, `@` and the number."""
     try:
         moment = (_EPOCH + timedelta(milliseconds=timestamp_ms)).astimezone(zone)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return f"@{timestamp_ms}"
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

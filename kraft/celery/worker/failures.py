@@ -59,7 +59,7 @@ def _request_of(consumer: Any, message: Any) -> Any:
             fields["group"] = fields["group"] or group
         args, kwargs, embedded = payload
         fields.update(embedded or {}, args=args, kwargs=kwargs)
-    except (KombuError, InvalidTaskError, TypeError, ValueError):
+    except KombuError, InvalidTaskError, TypeError, ValueError:
         pass
     if not isinstance(fields.get("id"), str) or not isinstance(fields.get("task"), str):
         return None

@@ -112,7 +112,7 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
             if not (eta := fields.get("eta")) or fields["id"] in state.revoked:
                 return None
             return str(fields["id"]), maybe_make_aware(maybe_iso8601(eta)).timestamp()
-        except (KombuError, AttributeError, LookupError, OverflowError, TypeError, ValueError):
+        except KombuError, AttributeError, LookupError, OverflowError, TypeError, ValueError:
             return None  # Celery reports the message
 
     def refusal_text(self, error: BaseException) -> str:

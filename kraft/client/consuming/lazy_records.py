@@ -84,7 +84,7 @@ class LazyRecords(Sequence[DecodedRecord]):
 
     def __iter__(self) -> Iterator[DecodedRecord]:
         for offsets, timestamps, keys, values, headers in self.columns():
-            yield from map(DecodedRecord, offsets, timestamps, keys, values, map(list, headers))
+            yield from map(DecodedRecord, offsets, timestamps, keys, values, map(list, headers), strict=False)
 
     @property
     def size(self) -> int:

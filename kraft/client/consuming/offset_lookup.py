@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from kafkawire.apis import ApiKey
 from kafkawire.codec.declarations import Message
@@ -58,7 +58,7 @@ class ByDuration(NamedTuple):
     ms: int
 
 
-OffsetReset: TypeAlias = int | ByDuration
+OffsetReset = int | ByDuration
 """Where a partition without a valid offset starts: EARLIEST, LATEST or a duration."""
 
 UNRESOLVED = Found(-1, -2)

@@ -13,7 +13,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from operator import itemgetter
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -67,9 +67,6 @@ class Lane(Protocol):
     def stop(self, error: KafkaError) -> None: ...
 
 
-_L = TypeVar("_L", bound=Lane)
-
-
 class Wait:
     """The wait of some lanes on one connection: for the response to their request, or for a vacancy."""
 
@@ -81,12 +78,12 @@ class Wait:
         self.began = self.looked_at = now
 
 
-class Dispatcher(Generic[_L]):
+class Dispatcher[L: Lane]:
     """The shell around the lanes of one producer. Dicts serve as ordered sets, so that simulations repeat."""
 
     def __init__(self, context: LaneContext) -> None:
         self.context = context
-        self.active: dict[_L, None] = {}
+        self.active: dict[L, None] = {}
         """The lanes that have batches, or a failure that is not reported yet."""
         self.lingering: dict[Lane, None] = {}
         """The lanes that the running linger timer will hurry."""

@@ -136,7 +136,7 @@ def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:
 
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError):
+    except InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError:
         return False
     return True
 

@@ -41,7 +41,7 @@ def trust(context: ssl.SSLContext, authorities: str | Path | None) -> None:
             context.load_verify_locations(capath=authorities)
         else:
             context.load_verify_locations(cadata="".join(pem_blocks(authorities)))
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise SettingsError(
             "the truststore has no valid certificate. Pass the authority's certificate as PEM."
         ) from None
@@ -64,7 +64,7 @@ def load_identity(context: ssl.SSLContext, pem: str, password: str | None) -> No
             path = Path(directory, "key")
             path.write_bytes(b"".join(_encrypted(each, password, once) for each in blocks))
             context.load_cert_chain(path, password=once)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise SettingsError(
             "cannot load the client certificate. "
             "Pass the certificate and its own key, and ssl_key_password for an encrypted key."

@@ -62,7 +62,7 @@ class TokenEndpoint:
             raise IssuerBusyError(f"{self._subject} gave no token, and HTTP status {status}.", wait)
         try:
             grant = msgspec.json.decode(body, type=_Grant, strict=False)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             grant = _Grant()
         if status == 200 and grant.access_token:
             token = grant.access_token
@@ -92,7 +92,7 @@ class TokenEndpoint:
         try:
             proxy = proxy_for(url, os.environ)
             response = proxy and self._post(parts, proxy)
-        except (SecurityError, ValueError):
+        except SecurityError, ValueError:
             with suppress(SecurityError):
                 return self._post(parts, None)
             raise

@@ -197,5 +197,5 @@ def _parse_result(result: object) -> _Token:
 def _jwt_expiry(text: str) -> float:
     try:
         return float(json.loads(base64.urlsafe_b64decode(text.split(".")[1] + "=="))["exp"])
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return -math.inf

@@ -11,12 +11,11 @@ from _thread import RLock  # gevent leaves this kind of lock as it is
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from kraft.system.forks import at_fork
 
-T = TypeVar("T")
-_Calls: TypeAlias = dict[asyncio.Future[Any], Callable[[], Any]]
+type _Calls = dict[asyncio.Future[Any], Callable[[], Any]]
 
 
 class Turns:
@@ -31,7 +30,7 @@ class Turns:
         self._waiting: dict[Hashable, _Calls] = {}
         """The calls of each key that has a thread."""
 
-    async def run(self, key: Hashable, call: Callable[[], T]) -> T:
+    async def run[T](self, key: Hashable, call: Callable[[], T]) -> T:
         """Call after the earlier calls of this key. A caller that is cancelled gives up its turn."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[T] = loop.create_future()

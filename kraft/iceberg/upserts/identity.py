@@ -100,7 +100,7 @@ class KeyDecoder:
         stored = await self._registry.by_id(int.from_bytes(prefix[1:], signed=True), self._subject)
         try:
             return None if stored is None else await registered_decoder(self._registry, stored)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
 
 
@@ -110,7 +110,7 @@ def _without_schema(rows: pa.Array, texts: pa.Array) -> Iterator[DecodedRows]:
     for row, text in zip(rows.to_pylist(), texts.to_pylist(), strict=True):
         try:
             key = msgspec.json.decode(text, type=dict)
-        except (ValueError, RecursionError, msgspec.DecodeError):
+        except ValueError, RecursionError, msgspec.DecodeError:
             continue
         groups.setdefault(tuple(key), {})[row] = {name: _text_of(value) for name, value in key.items()}
     for names, keys in groups.items():

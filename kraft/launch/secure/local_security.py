@@ -199,7 +199,7 @@ def _read_passwords(path: Path) -> Mapping[str, str]:
         passwords = msgspec.json.decode(path.read_text("utf-8-sig"), type=dict[str, str])
     except FileNotFoundError:
         return {}
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         passwords = {}
     if not all(_PASSWORD.fullmatch(passwords.get(user, "")) for user in USERS):
         raise StartError(

@@ -41,7 +41,7 @@ def read_avro(schema: ParsedAvro, body: bytes) -> str:
     try:
         try:
             document = schema.read(stream)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             stream = BytesIO(body)
             document = schema.read_stored_forms(stream)
     except (EOFError, LookupError, ArithmeticError) as error:
@@ -117,7 +117,7 @@ class _Conversion:
             )
         try:
             return self._scalar(schema, datum, is_latin=is_latin)
-        except (ValueError, TypeError, ArithmeticError):
+        except ValueError, TypeError, ArithmeticError:
             expected = _described(schema).replace("in base64", "in Latin-1" if is_latin else "in base64")
             is_inexact = schema["type"] in _FLOATS and type(datum) in (int, Decimal)
             hint = "The type cannot hold this number." if is_inexact else ""

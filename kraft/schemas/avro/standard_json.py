@@ -11,15 +11,13 @@ import struct
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 from io import BytesIO
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from fastavro.io.binary_decoder import BinaryDecoder
 
 from kraft.schemas.avro.codec import ParsedAvro
 from kraft.schemas.avro.types import AvroTypes, Definition, branch_name
-
-_T = TypeVar("_T")
 
 
 def read_standard_json(schema: ParsedAvro, body: bytes) -> bytes:
@@ -75,7 +73,7 @@ class _Decoding:
                 return number if math.isfinite(number) else str(Decimal(number))
         return None
 
-    def _chosen(self, choices: Sequence[_T]) -> _T:
+    def _chosen[T](self, choices: Sequence[T]) -> T:
         index: int = self._decoder.read_long()
         if index < 0:
             raise IndexError(index)

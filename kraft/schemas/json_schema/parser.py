@@ -231,7 +231,7 @@ class Parser:
             return None
         try:
             target = Resource.opaque(found[0]).pointer(fragment, Registry[Any]().resolver()).contents
-        except (Unresolvable, ValueError, TypeError):
+        except Unresolvable, ValueError, TypeError:
             return None
         return self._node(target, found[1], reference) if isinstance(target, dict | bool) else None
 

@@ -39,5 +39,5 @@ class Patterns:
         plain = re.sub(r"\\.", lambda escape: _ASCII_CLASSES.get(escape[0], escape[0]), pattern)
         try:
             return SchemaValidator(core_schema.str_schema(pattern=plain, regex_engine="rust-regex")), weight
-        except (SchemaError, UnicodeError):
+        except SchemaError, UnicodeError:
             return None, 0

@@ -9,13 +9,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from kraft.schemas.protobuf.fields import Field, Types
 from kraft.schemas.protobuf.value_changes import ValueChanges
 from kraft.schemas.schema import Direction, Finding, Verdict
-
-T = TypeVar("T")
 
 MAX_FINDINGS: Final = 100
 """Refusals in a verdict, and likewise warnings."""
@@ -72,7 +70,7 @@ class _Comparison:
             place, writers, readers = self._pending.popleft()
             yield from self._message(place, self._writer.fields(writers), self._reader.fields(readers))
 
-    def _by_direction(self, backward: T, forward: T) -> T:
+    def _by_direction[T](self, backward: T, forward: T) -> T:
         return backward if self._is_backward else forward
 
     def _place(self, name: str) -> str:

@@ -108,7 +108,7 @@ def _decoded(name: str, text: str) -> FileDescriptorProto:
             file.name = name
             file.ClearField("source_code_info")
             return file
-    except (ValueError, DecodeError):
+    except ValueError, DecodeError:
         pass
     raise InvalidSchemaError("expected .proto text, or a FileDescriptorProto in base64")
 

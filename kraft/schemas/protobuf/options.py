@@ -56,7 +56,7 @@ class OptionPrinter:
             try:
                 kind = self._pool.FindMessageTypeByName(options.DESCRIPTOR.full_name)
                 options = GetMessageClass(kind).FromString(content)
-            except (DecodeError, KeyError):
+            except DecodeError, KeyError:
                 raise InvalidSchemaError("an option is malformed or too deeply nested") from None
         for field, value in options.ListFields():
             for item in [value] if _is_single(value) else value:

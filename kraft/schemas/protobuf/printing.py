@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.descriptor_pb2 import (
     EDITION_2023,
@@ -35,8 +35,6 @@ from kraft.schemas.protobuf.descriptors import (
 from kraft.schemas.protobuf.options import OptionPrinter, indented, listed, quoted
 from kraft.schemas.protobuf.spelling import Place, Spelling
 from kraft.schemas.schema import InvalidSchemaError
-
-T = TypeVar("T")
 
 _MAX_FIELD_NUMBER: Final = 2**29 - 1
 _MAX_ENUM_NUMBER: Final = 2**31 - 1
@@ -97,7 +95,7 @@ class _Printer:
         )
         return f"{sections}\n"
 
-    def _sorted(self, items: Iterable[T], key: Callable[[T], Any]) -> list[T]:
+    def _sorted[T](self, items: Iterable[T], key: Callable[[T], Any]) -> list[T]:
         return sorted(items, key=key) if self._normalize else list(items)
 
     def _message(self, message: DescriptorProto, place: Place, scope: str) -> str:

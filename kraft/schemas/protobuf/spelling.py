@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from google.protobuf.descriptor_pb2 import SourceCodeInfo
 
-Place: TypeAlias = tuple[int, ...]
+Place = tuple[int, ...]
 """The path to a part of a file's descriptor: field numbers of descriptor.proto, and indexes in lists."""
 
 _TYPE: Final = re.compile(rb"([\w.]++)|map\s*+<\s*+\w++\s*+,\s*+([\w.]++)\s*+>")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from itertools import repeat
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -19,9 +19,9 @@ from kraft.sdk.arrow.raw_columns import RawColumns, Span, decoded_columns, raw_c
 from kraft.sdk.arrow.untyped import UNFIT, NamedArrays, inferred_columns, joined, without_empty_structs
 from kraft.sdk.errors import DeserializationError
 from kraft.sdk.reading.decoded import DecodedTopic, declared_types
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
-RecordSource: TypeAlias = TypedTopic[K, V] | DecodedTopic[K, V]
+type RecordSource[K, V] = TypedTopic[K, V] | DecodedTopic[K, V]
 
 _CHUNK_BYTES = 2 << 20
 _CHUNK_RECORDS = 20_000

@@ -44,7 +44,7 @@ def own_avro_array(
         return None
     try:
         return column.checked(values.cast(column.parsed))
-    except (NeedsDecodingError, pa.ArrowException):
+    except NeedsDecodingError, pa.ArrowException:
         return None
 
 

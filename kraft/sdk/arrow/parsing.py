@@ -22,7 +22,7 @@ def parsed_array(serializer: Serializer[Any], column: ColumnType | None, stored:
         return None
     try:
         parsed = _parsed(serializer, column, stored.drop_null() if stored.null_count else stored)
-    except (NeedsDecodingError, pa.ArrowException):
+    except NeedsDecodingError, pa.ArrowException:
         return None
     if not stored.null_count:
         return parsed

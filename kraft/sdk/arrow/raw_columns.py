@@ -54,7 +54,7 @@ def raw_columns(spans: Sequence[Span]) -> RawColumns:
         return RawColumns(*(pa.array([], kind) for kind in _KINDS))
     try:
         return _in_bulk(spans)
-    except (_IrregularError, IndexError, KafkaError, OverflowError, pa.ArrowException):
+    except _IrregularError, IndexError, KafkaError, OverflowError, pa.ArrowException:
         fields = list(zip(*decoded_columns(spans), strict=True))
     return RawColumns(
         *(pa.array(list(chain(*each)), kind) for each, kind in zip(fields, _KINDS, strict=False))

@@ -10,10 +10,9 @@ from kraft.sdk.flows.key_queues import KeyedJob
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, V
 
 
-class BatchHandling(KeyedHandling[K, V]):
+class BatchHandling[K, V](KeyedHandling[K, V]):
     """Treats all records of a partition as one key. A batch forms when its first record may start."""
 
     def __init__(

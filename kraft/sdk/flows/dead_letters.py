@@ -12,7 +12,6 @@ from kraft.client.consuming.addresses import ADDRESS_PREFIX
 from kraft.client.producing.outbox import HeaderList
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
-from kraft.sdk.typed_topic import K, V
 
 _PREFIX = "kraft.failure."
 QUEUE_PREFIX = "__dlq.errors."
@@ -27,7 +26,7 @@ REASON_BYTES = 64 * 1024
 _Headers = Iterable[tuple[str, bytes | None]]
 
 
-def dead_letter(
+def dead_letter[K, V](
     topic: str, record: ConsumerRecord[K, V], group: str, attempts: int, error: BaseException
 ) -> EncodedRecord:
     """Make the record for the dead letter `topic`."""

@@ -49,7 +49,7 @@ def unwrapped(topic: str, stored: ConsumerRecord[bytes, bytes]) -> tuple[int, En
     try:
         (_, text), (_, key), *headers = stored.headers
         schedule = msgspec.json.decode(text or b"", type=_Schedule)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         return None
     value = None if schedule.is_tombstone else stored.raw_value
     return schedule.due_ms, EncodedRecord(
@@ -67,5 +67,5 @@ def due_ms_of(headers: Sequence[tuple[str, bytes | None]]) -> int | None:
     try:
         (_, text), _, *_ = headers
         return msgspec.json.decode(text or b"", type=_Schedule).due_ms
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         return None

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import timedelta
-from typing import TypeAlias
 
 from kafkawire.durations import DurationError, duration_seconds
 from kraft.sdk.errors import UsageError
 
-Duration: TypeAlias = timedelta | float | str
+Duration = timedelta | float | str
 """A timedelta, seconds, or text like "30s"."""
 
 _LONGEST = timedelta(days=36_500).total_seconds()

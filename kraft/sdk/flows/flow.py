@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Container, Sequence
 from contextlib import AsyncExitStack
-from typing import Generic
 
 from kafkawire.errors import KafkaError
 from kraft.client.consuming.offset_lookup import TopicPartition
@@ -20,7 +19,6 @@ from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
-from kraft.sdk.typed_topic import K, V
 
 _log = logging.getLogger(__name__)
 
@@ -28,7 +26,7 @@ _CHECK_INTERVAL = 0.05
 """Seconds after which a waiting flow checks whether it has failed or ended."""
 
 
-class RecordFlow(Generic[K, V]):
+class RecordFlow[K, V]:
     """Takes over the commits of an open feed, and closes the feed in the end.
 
     A `transactional` flow never commits plainly: a delayed plain commit could undo a transaction's offsets.

@@ -8,10 +8,9 @@ from msgspec.structs import astuple
 
 from kraft.sdk.errors import HandlerError
 from kraft.sdk.reading.records import ConsumerRecord
-from kraft.sdk.typed_topic import K, V
 
 
-class HandledRecord(ConsumerRecord[K, V], eq=False):
+class HandledRecord[K, V](ConsumerRecord[K, V], eq=False):
     """The record of one attempt."""
 
     delivery_count: int = 1
@@ -25,7 +24,7 @@ class HandledRecord(ConsumerRecord[K, V], eq=False):
             self._rejection = reason
 
 
-def decoded_copy(record: ConsumerRecord[K, V], attempt: int) -> HandledRecord[K, V]:
+def decoded_copy[K, V](record: ConsumerRecord[K, V], attempt: int) -> HandledRecord[K, V]:
     """Give an attempt a value that no handler has changed; raises DeserializationError."""
     copy: HandledRecord[K, V] = HandledRecord(*astuple(record))
     copy.delivery_count = attempt

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from itertools import chain
-from typing import TYPE_CHECKING, Any, ClassVar, Generic
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
@@ -40,7 +40,6 @@ from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
 from kraft.sdk.slow_calls import SlowCalls
-from kraft.sdk.typed_topic import K, V
 
 if TYPE_CHECKING:
     from kraft.sdk.telemetry.reading import ProcessSpan
@@ -75,7 +74,7 @@ def checked_timeout(handler: object, concurrency: int, timeout: Duration) -> flo
     return seconds("timeout", timeout)
 
 
-class Attempt(msgspec.Struct, Generic[K, V]):
+class Attempt[K, V](msgspec.Struct):
     """One call of the handler, for the job's record or for the batch that this record leads."""
 
     job: KeyedJob[ConsumerRecord[K, V]]
@@ -98,7 +97,7 @@ class Attempt(msgspec.Struct, Generic[K, V]):
         return repr(self.job.record)
 
 
-class KeyedHandling(RecordFlow[K, V]):
+class KeyedHandling[K, V](RecordFlow[K, V]):
     """Runs up to `concurrency` calls of `handler`, each for up to `timeout` seconds."""
 
     _HAS_OUTPUT: ClassVar[bool] = False

@@ -12,17 +12,13 @@ import itertools
 import math
 from collections import OrderedDict, deque
 from collections.abc import Collection
-from typing import Generic, TypeVar
 
 import msgspec
 
 from kraft.client.consuming.offset_lookup import TopicPartition
 
-R = TypeVar("R")
-L = TypeVar("L")
 
-
-class KeyedJob(msgspec.Struct, Generic[R], eq=False):
+class KeyedJob[R](msgspec.Struct, eq=False):
     """A record to handle. `size` is the memory that the record takes, in bytes."""
 
     record: R
@@ -35,7 +31,7 @@ class KeyedJob(msgspec.Struct, Generic[R], eq=False):
     """The number of records in the batch that this record leads, or 0."""
 
 
-class _Window(Generic[R, L]):
+class _Window[R, L]:
     """The records of one partition that are received and cannot be committed yet."""
 
     def __init__(self, offset: int) -> None:
@@ -52,7 +48,7 @@ class _Window(Generic[R, L]):
         self.is_in_line = False
 
 
-class KeyQueues(Generic[R, L]):
+class KeyQueues[R, L]:
     """Queues records `R` by key, and keeps each record's output `L` until its offset may be committed.
 
     The partitions share `capacity` bytes equally.

@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, Generic, Self
+from typing import Any, Self
 
 from kafkawire.errors import KafkaError
 from kraft.sdk.errors import BufferFullError, UsageError
@@ -35,7 +35,7 @@ from kraft.sdk.reading.records import Record
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.from_text import switch_from_text
 from kraft.sdk.settings.options import producer_options
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _log = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ _COMMIT_CHECK = 0.05
 """Seconds after which handlers that wait for a slow commit check again."""
 
 
-class AsyncRecordTransaction(AsyncTransaction, Generic[K, V]):
+class AsyncRecordTransaction[K, V](AsyncTransaction):
     """One input `record` of `Topic.process`. The record's offset and its output are committed together."""
 
     def __init__(
@@ -94,7 +94,7 @@ class AsyncRecordTransaction(AsyncTransaction, Generic[K, V]):
         return output
 
 
-class _HandledTransaction(AsyncRecordTransaction[K, V]):
+class _HandledTransaction[K, V](AsyncRecordTransaction[K, V]):
     """The transaction of one attempt of `Processor.handle`."""
 
     refusal: UsageError | None = None
@@ -104,7 +104,7 @@ class _HandledTransaction(AsyncRecordTransaction[K, V]):
         raise self.refusal
 
 
-class _TransactionHandling(KeyedHandling[K, V]):
+class _TransactionHandling[K, V](KeyedHandling[K, V]):
     """Keeps the output of each successful attempt until the committed offset passes the attempt's record."""
 
     _HAS_OUTPUT = True
@@ -134,7 +134,7 @@ class _TransactionHandling(KeyedHandling[K, V]):
             super()._advance()
 
 
-class AsyncProcessor(Generic[K, V]):
+class AsyncProcessor[K, V]:
     """The loop of `Topic.process`: `async for tx in processor`, optionally inside `async with processor`.
 
     A record is finished when the loop asks for the next record, at `tx.commit()`, or when the loop's own task

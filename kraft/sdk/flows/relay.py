@@ -46,7 +46,7 @@ from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.serializers import BYTES
 from kraft.sdk.settings.options import producer_options
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _log = logging.getLogger(__name__)
 
@@ -323,7 +323,7 @@ class DelayRelays:
                 await backoff.pause(_LASTING_PAUSE)
 
 
-def relay_beside(runtime: ClientRuntime, feed: RecordFeed[K, V], options: ReadOptions) -> None:
+def relay_beside[K, V](runtime: ClientRuntime, feed: RecordFeed[K, V], options: ReadOptions) -> None:
     """Deliver the delayed records of an open feed's topics, until the feed closes."""
     if options.get("deliver_delayed", True):
         relays = DelayRelays(runtime)

@@ -16,7 +16,7 @@ from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _CORRELATION_ID, _REPLY_TOPIC = "kafka_correlationId", "kafka_replyTopic"
 
@@ -57,7 +57,7 @@ class PendingRequests:
         self._listeners: dict[str, _Listener] = {}
         runtime.on_close(self._close)
 
-    async def request(self, record: EncodedRecord, replies: TypedTopic[K, V], timeout: Duration) -> V:
+    async def request[K, V](self, record: EncodedRecord, replies: TypedTopic[K, V], timeout: Duration) -> V:
         """Send a request, and return the value of its first reply."""
         if not isinstance(replies, TypedTopic) or replies.runtime is not self._runtime:
             raise UsageError(f"replies={replies!r} is not a topic of this client. Pass k.topic(name).")

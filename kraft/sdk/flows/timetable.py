@@ -9,11 +9,8 @@ from __future__ import annotations
 import bisect
 import math
 from itertools import accumulate
-from typing import Generic, TypeVar
 
 import msgspec
-
-R = TypeVar("R")
 
 _Rank = tuple[float, int]
 """The order of delivery: the due time in ms, then the offset."""
@@ -22,18 +19,18 @@ _FIRST: _Rank = (-math.inf, 0)
 _LAST: _Rank = (math.inf, 0)
 
 
-class _Entry(msgspec.Struct, Generic[R], frozen=True):
+class _Entry[R](msgspec.Struct, frozen=True):
     rank: _Rank
     name: bytes
     size: int
     record: R
 
 
-def _rank(entry: _Entry[R]) -> _Rank:
+def _rank[R](entry: _Entry[R]) -> _Rank:
     return entry.rank
 
 
-class Timetable(Generic[R]):
+class Timetable[R]:
     """Holds undelivered records of up to `capacity` bytes, or a single larger record."""
 
     def __init__(self, capacity: int) -> None:

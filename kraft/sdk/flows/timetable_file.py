@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
-
-R = TypeVar("R")
 
 MAX_BYTES = 2**30
 _PAGE_BYTES: Final = 4096
@@ -22,7 +20,7 @@ class TimetableFileError(Exception):
     """The file is full, or cannot be written. Its content is then incomplete."""
 
 
-class TimetableFile(Generic[R]):
+class TimetableFile[R]:
     """Holds all undelivered records. The methods are those of `Timetable`, and raise TimetableFileError.
 
     A record is a tuple. `from_fields` gets its fields back, with lists in the place of tuples.

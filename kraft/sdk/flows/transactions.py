@@ -25,7 +25,7 @@ from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_transi
 from kraft.sdk.outgoing import EncodedRecord, HeadersLike
 from kraft.sdk.queues.priority_sending import PrioritySending
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 MAX_OPEN = 16
 """Open transactions of one client. Each has its own transactional id and connection."""
@@ -45,7 +45,7 @@ class AsyncTransaction(ABC):
         self._runtime = runtime
         self._has_ended = False
 
-    async def send(
+    async def send[K, V](
         self,
         topic: TypedTopic[K, V],
         value: V,

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from itertools import islice
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -45,7 +45,7 @@ from kraft.sdk.queues.queue_topics import QueueTopics
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.reading.holders import WAITING_THREAD
 from kraft.sdk.settings.options import given_options
-from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
+from kraft.sdk.typed_topic import StoredParts, TypedTopic
 
 if TYPE_CHECKING:
     from kraft.sdk.telemetry.reading import ReadObserver
@@ -58,7 +58,7 @@ _MOST_SHARED_PARTITIONS = 100
 sessions then fit its limit of 200,000 partitions."""
 
 
-class TaskFeed(Generic[K, V]):
+class TaskFeed[K, V]:
     """The member of one queue. The member acquires only as many records as `want` has announced."""
 
     def __init__(self, topics: Sequence[TypedTopic[K, V]], name: str, options: QueueOptions) -> None:

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -21,7 +21,6 @@ from kraft.sdk.health import Vitals
 from kraft.sdk.queues.feed import TaskFeed, cancel
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.slow_calls import SlowCalls
-from kraft.sdk.typed_topic import K, V
 from kraft.sdk.workers import WorkerThreads
 
 if TYPE_CHECKING:
@@ -37,7 +36,7 @@ class TaskNotBegunError(Exception):
     """A framework's handler raises this to give its task back, at no cost to the task's attempts."""
 
 
-class _Attempt(msgspec.Struct, Generic[K, V]):
+class _Attempt[K, V](msgspec.Struct):
     task: QueueTask[K, V]
     span: ProcessSpan | None = None
     timer: asyncio.TimerHandle | None = None
@@ -46,7 +45,7 @@ class _Attempt(msgspec.Struct, Generic[K, V]):
     is_stuck: bool = False
 
 
-class TaskHandling(Generic[K, V]):
+class TaskHandling[K, V]:
     """Runs up to `concurrency` calls of `handler`, each for up to `timeout` seconds."""
 
     def __init__(

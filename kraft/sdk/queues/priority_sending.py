@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 from datetime import datetime
-from typing import TypeVar
 
 from kraft.sdk.flows.delays import DelayedSending, delete_delayed, deliver_delayed
 from kraft.sdk.flows.durations import Duration
@@ -15,8 +14,6 @@ from kraft.sdk.outgoing import EncodedChunk, EncodedRecord, RecordMetadata
 from kraft.sdk.queues.priority_topics import PriorityWatch, ensure_priority_topic, find_priority_topics
 from kraft.sdk.runtime import ClientRuntime
 
-R = TypeVar("R", EncodedRecord, EncodedChunk)
-
 
 class PrioritySending:
     """The records with a priority of one client."""
@@ -25,7 +22,7 @@ class PrioritySending:
         self._runtime = runtime
         self._in_order = asyncio.Lock()
 
-    async def divert(self, records: R, priority: int) -> R:
+    async def divert[R: (EncodedRecord, EncodedChunk)](self, records: R, priority: int) -> R:
         """Address a record or a chunk to its priority's topic, and create that topic."""
         async with self._in_order:
             name = await ensure_priority_topic(self._runtime, records.topic, priority, size=size_of(records))

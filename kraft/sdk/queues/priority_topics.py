@@ -9,7 +9,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import lru_cache, partial
-from typing import TypeVar
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -23,7 +22,6 @@ from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _LONGEST_NAME = 249
 _LOOKUP_INTERVAL = 2.0
@@ -82,7 +80,7 @@ async def _look_up(runtime: ClientRuntime, names: list[str]) -> dict[str, int]:
     return {each.name: each.error_code for each in response.topics if each.name}
 
 
-async def _retried(runtime: ClientRuntime, ask: Callable[[], Awaitable[T]]) -> T:
+async def _retried[T](runtime: ClientRuntime, ask: Callable[[], Awaitable[T]]) -> T:
     """Ask for metadata until a broker responds; raises UnreachableError after the request timeout."""
     cluster, clock = runtime.cluster, asyncio.get_running_loop().time
     backoff, deadline = Backoff(cluster.options.retry), clock() + cluster.options.request_timeout

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import Any, Generic, Self
+from typing import Any, Self
 
 from kraft.sdk.errors import CLOSED, ClientClosedError, CommitFailedError, UsageError
 from kraft.sdk.flows.durations import Duration, seconds
@@ -18,10 +18,10 @@ from kraft.sdk.reading.background import BackgroundHandler
 from kraft.sdk.reading.holders import RecordHolder, current_holder, is_running
 from kraft.sdk.reading.loops import watched
 from kraft.sdk.settings.from_text import switch_from_text
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 
-class AsyncQueue(Generic[K, V]):
+class AsyncQueue[K, V]:
     """One worker of a queue: `async with topic.queue("resize") as queue`, then `await queue.handle(resize)`.
 
     All workers with the same name share the topic's records, one by one and in no fixed order. A worker takes
@@ -211,7 +211,7 @@ class AsyncQueue(Generic[K, V]):
         return nullcontext() if self._feed.observer is None else self._feed.observer.processing(task)
 
 
-class _Tasks(AsyncIterator[QueueTask[K, V]]):
+class _Tasks[K, V](AsyncIterator[QueueTask[K, V]]):
     """The iterator of one loop."""
 
     def __init__(self, queue: AsyncQueue[K, V]) -> None:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Generic
 
 from kraft.client.sharing.priorities import rank, split_priority
 from kraft.sdk.errors import UsageError
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 
-class QueueTopics(Generic[K, V]):
+class QueueTopics[K, V]:
     """With `is_strict`, the topics of one priority are served in the order of `topics`."""
 
     def __init__(self, topics: Sequence[TypedTopic[K, V]], *, is_strict: bool) -> None:

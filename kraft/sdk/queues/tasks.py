@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any, Literal, Self, TypeAlias
+from typing import Any, Literal, Self
 
 import msgspec
 
@@ -14,12 +14,11 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.queues.error_text import error_text
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import ConsumerRecord
-from kraft.sdk.typed_topic import K, V
 
-TaskOutcome: TypeAlias = Literal["accepted", "released", "rejected"]
+TaskOutcome = Literal["accepted", "released", "rejected"]
 
 
-class QueueTask(ConsumerRecord[K, V], eq=False):
+class QueueTask[K, V](ConsumerRecord[K, V], eq=False):
     """A `Record` that one worker holds until `accept`, `release` or `reject`. Only the first of these counts.
 
     The three methods do not wait, and any thread may call them. `with task:` accepts the task at the end of

@@ -7,17 +7,15 @@ import sys
 from collections.abc import Callable
 from functools import reduce
 from operator import or_
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kraft.sdk.errors import DeserializationError
 from kraft.sdk.record_types import has_fields, union_members
 from kraft.sdk.serializers import Serializer
-from kraft.sdk.typed_topic import K, TypedTopic, V
-
-T = TypeVar("T")
+from kraft.sdk.typed_topic import TypedTopic
 
 
-class DecodedTopic(Generic[K, V]):
+class DecodedTopic[K, V]:
     """Deserialized keys and values by offset. Serializers are functions, which no other process can get."""
 
     key_serializer = value_serializer = Serializer[Any](bytes, bytes)
@@ -51,7 +49,7 @@ class DecodedTopic(Generic[K, V]):
         return value
 
 
-def declared_types(source: TypedTopic[K, V] | DecodedTopic[K, V]) -> tuple[Any, Any]:
+def declared_types[K, V](source: TypedTopic[K, V] | DecodedTopic[K, V]) -> tuple[Any, Any]:
     """The type of the keys and the type of the values. An unknown type is None."""
     if isinstance(source, DecodedTopic):
         return source.types
@@ -72,7 +70,7 @@ def _portable(kind: object) -> object:
     return reduce(or_, members)
 
 
-def _outcome(decode: Callable[[], T]) -> T | DeserializationError:
+def _outcome[T](decode: Callable[[], T]) -> T | DeserializationError:
     try:
         return decode()
     except DeserializationError as error:

@@ -5,21 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.sdk.errors import CommitFailedError, UnreachableError, explained
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, V
-
-T = TypeVar("T")
 
 CHECK_INTERVAL = 0.05
 """Seconds between checks for the end. A position passes transaction markers without any record."""
 
 
-class EndOffsets(Generic[K, V]):
+class EndOffsets[K, V]:
     """The end offset of each partition of an open feed's topics."""
 
     def __init__(self, runtime: ClientRuntime, feed: RecordFeed[K, V]) -> None:
@@ -72,7 +68,7 @@ class EndOffsets(Generic[K, V]):
         positions = self._feed.handout.positions()
         return {each: at for each, end in self.offsets.items() if (at := positions.get(each, 0)) < end}
 
-    async def while_advancing(self, wait: Callable[[], Awaitable[T]]) -> T:
+    async def while_advancing[T](self, wait: Callable[[], Awaitable[T]]) -> T:
         """Await `wait`. Raises UnreachableError if no partition nears its end within the request timeout."""
         limit = self._runtime.cluster.options.request_timeout
         while True:
@@ -91,7 +87,7 @@ class EndOffsets(Generic[K, V]):
                 )
 
 
-class FeedUntilEnd(Generic[K, V]):
+class FeedUntilEnd[K, V]:
     """Fills a reader's handout with the records before the `ends`, and with no later record."""
 
     def __init__(self, runtime: ClientRuntime, feed: RecordFeed[K, V]) -> None:

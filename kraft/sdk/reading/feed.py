@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from enum import Enum, auto
 from functools import cache, cached_property
-from typing import TYPE_CHECKING, Generic, cast
+from typing import TYPE_CHECKING, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.consuming.addresses import parts_for
@@ -38,7 +38,7 @@ from kraft.sdk.reading.member import ReadingMember
 from kraft.sdk.reading.options import ReadOptions, reader_fetch_options, reader_settings
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.schemas.errors import RegistryOutageError
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 if TYPE_CHECKING:
     from kraft.client.consuming.offset_lookup import TopicPartition
@@ -80,7 +80,7 @@ class _State(Enum):
     CLOSED = auto()
 
 
-class RecordFeed(Generic[K, V]):
+class RecordFeed[K, V]:
     """The consumer of one reader, with or without a group.
 
     An `auxiliary` feed serves the SDK itself: it is never a static member, and only its owner closes it.

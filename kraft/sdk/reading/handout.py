@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
-from typing import Generic, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -19,12 +19,12 @@ from kraft.sdk.errors import DeserializationError
 from kraft.sdk.reading.holders import FailedLoop, RecordHolder, failure_of, is_running
 from kraft.sdk.reading.jobs import JobProgress
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
-from kraft.sdk.typed_topic import K, StoredParts, TypedTopic, V
+from kraft.sdk.typed_topic import StoredParts, TypedTopic
 
 _log = logging.getLogger(__name__)
 
 
-class Handout(Generic[K, V]):
+class Handout[K, V]:
     """The records that have left the fetcher and are not handled yet. A record passes three stages:
 
     1. `waiting`: part of a fetched run, not decoded.
@@ -229,11 +229,11 @@ def _records(fetched: Fetched) -> LazyRecords:
     return cast(LazyRecords, fetched.records)  # a reader fetches with the option `lazy`
 
 
-def _last_offset(held: ConsumerRecord[K, V] | ConsumerRecords[K, V]) -> int:
+def _last_offset[K, V](held: ConsumerRecord[K, V] | ConsumerRecords[K, V]) -> int:
     return held._records.offset(len(held) - 1) if isinstance(held, ConsumerRecords) else held.offset
 
 
-def _starts(
+def _starts[K, V](
     records: Iterable[ConsumerRecord[K, V] | ConsumerRecords[K, V]],
 ) -> Iterable[tuple[TopicPartition, int]]:
     return ((each.topic_partition, each.offset) for each in records)

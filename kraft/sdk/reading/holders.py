@@ -18,7 +18,7 @@ import sys
 import threading
 from contextvars import ContextVar
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from kraft.sdk.reading.unwinding import is_in_finally
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 else:  # gevent replaces the class by a subclass, to which the threads of its greenlets do not belong
     AnyThread = next(each for each in threading.Thread.__mro__ if each.__module__ == "threading")
 
-RecordHolder: TypeAlias = "asyncio.Task[Any] | threading.Thread | FailedLoop"
+type RecordHolder = asyncio.Task[Any] | threading.Thread | FailedLoop
 
 WAITING_THREAD = ContextVar[threading.Thread | None]("kraft.waiting_thread", default=None)
 """The thread for which `kraft.sync` makes the running call."""

@@ -6,11 +6,11 @@ import logging
 from collections import OrderedDict
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 from kraft.sdk.errors import FORKED, ClientClosedError, UsageError
 from kraft.sdk.serializers import PLAIN_KEY
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 if TYPE_CHECKING:
     from kraft.sdk.reading.records import ConsumerRecord
@@ -27,7 +27,7 @@ _MOVED_KEY = (
 )
 
 
-class LatestRecords(Generic[K, V]):
+class LatestRecords[K, V]:
     """The latest record of each key. One thread writes, and any thread may read."""
 
     def __init__(self, topic: TypedTopic[K, V]) -> None:
@@ -98,7 +98,7 @@ class LatestRecords(Generic[K, V]):
         return record
 
 
-class TableMapping(Mapping[K, V]):
+class TableMapping[K, V](Mapping[K, V]):
     """The base of the asynchronous and the synchronous table. A loop sees the keys of its start."""
 
     def __init__(self, latest: LatestRecords[K, V]) -> None:

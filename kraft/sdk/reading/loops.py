@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from types import FrameType
-from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 from kraft.sdk.reading.holders import (
     FailedLoop,
@@ -24,8 +24,6 @@ from kraft.sdk.reading.holders import (
 )
 from kraft.sdk.reading.jobs import JobProgress
 from kraft.sdk.reading.unwinding import WatchedLoop, begins_loop, caller_state
-
-T = TypeVar("T")
 
 _UNSEEN_ENDING: Final = (
     "a loop over a wrapper, such as enumerate(), has ended early, perhaps by an exception. "
@@ -41,7 +39,7 @@ class TracedStep(Protocol):
     def end(self, error: str | None = None) -> None: ...
 
 
-LoopTracer: TypeAlias = Callable[[Callable[[], object]], TracedStep]
+type LoopTracer = Callable[[Callable[[], object]], TracedStep]
 
 
 class LoopEndings:
@@ -106,7 +104,7 @@ class LoopEndings:
         self._hand_when_used_up = self._hand_of(owner)
 
 
-def watched(
+def watched[T](
     iterator: T,
     step: Callable[[], object],
     owner: RecordHolder,

@@ -8,7 +8,6 @@ import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Generic
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.cluster import ClusterClient
@@ -21,7 +20,7 @@ from kraft.sdk.reading.handout import Handout
 from kraft.sdk.reading.holders import AnyThread, RecordHolder
 from kraft.sdk.reading.options import RebalanceCallback, reader_fetch_options, reader_group_options
 from kraft.sdk.settings import ClientSettings
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _log = logging.getLogger(__name__)
 
@@ -40,7 +39,7 @@ _ADVICE = (
 _JOB_ADVICE = "read to the end inside a `with` block, or call commit() when the work is written"
 
 
-class ReadingMember(Generic[K, V]):
+class ReadingMember[K, V]:
     """Owns a group consumer. With `auto_commit`, commits at intervals and before each revocation."""
 
     def __init__(

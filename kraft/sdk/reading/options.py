@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -20,7 +19,7 @@ from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
 from kraft.sdk.settings.from_text import options_from_text
 from kraft.sdk.settings.options import fetch_options, group_options
 
-RebalanceCallback: TypeAlias = Callable[[tuple[TopicPartition, ...]], Awaitable[object] | None]
+type RebalanceCallback = Callable[[tuple[TopicPartition, ...]], Awaitable[object] | None]
 """A plain or async function that gets the partitions which a rebalance has changed."""
 
 

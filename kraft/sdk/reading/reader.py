@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from time import monotonic
-from typing import Any, Generic, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
@@ -30,15 +30,13 @@ from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, reader_optio
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.from_text import switch_from_text
-from kraft.sdk.typed_topic import K, TypedTopic, V
-
-T = TypeVar("T")
+from kraft.sdk.typed_topic import TypedTopic
 
 _CHECK_INTERVAL = 0.02
 """Seconds between checks for an assignment, or for the end of a record."""
 
 
-class TopicReader(Generic[K, V]):
+class TopicReader[K, V]:
     """The records of some topics: `async with topic.read() as records`, then `async for record in records`.
 
     A record counts as handled when the task that took the record asks for more, calls `commit`, or leaves its
@@ -176,7 +174,7 @@ class TopicReader(Generic[K, V]):
     def _opens_itself(self) -> bool:
         return self._until_end is not None and self._loop is None
 
-    async def _in_own_block(self, step: Callable[[], Awaitable[T]]) -> AsyncIterator[T]:
+    async def _in_own_block[T](self, step: Callable[[], Awaitable[T]]) -> AsyncIterator[T]:
         """Close the reader when the loop is left: the event loop finalizes an abandoned generator."""
         self._job.has_block = False
         async with self:
@@ -561,7 +559,7 @@ class TopicReader(Generic[K, V]):
         return self._feed.member
 
 
-class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
+class _Batches[K, V](AsyncIterator[ConsumerRecords[K, V]]):
     """Unlike a generator, this iterator survives a cancelled wait and needs no finalizer."""
 
     def __init__(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from itertools import chain, repeat
-from typing import TYPE_CHECKING, Any, Generic, cast, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -19,7 +19,7 @@ from kraft.sdk.arrow.extra import frame_builder
 from kraft.sdk.errors import DeserializationError, UsageError
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.serializers import BYTES
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 if TYPE_CHECKING:
     import pyarrow
@@ -28,7 +28,7 @@ _SHOWN = 200
 """Characters of a key or value that a notebook shows."""
 
 
-class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
+class ConsumerRecord[K, V](msgspec.Struct, eq=False):
     """A record that was read. `timestamp` is milliseconds since 1970; `headers` are (name, bytes) pairs.
 
     `raw_key` and `raw_value` are the stored bytes. A record can be pickled, as for a process pool, if its key
@@ -112,7 +112,7 @@ class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
         raise UsageError(f"{self!r} is not in a handler. Call reject() on the record that handle() passes.")
 
 
-class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):
+class ConsumerRecords[K, V](Sequence[ConsumerRecord[K, V]]):
     """Consecutive records of `topic_partition`, whose log ended at `high_watermark` when they were fetched.
 
     `len` decodes nothing, and `values` makes no record objects. A batch can be pickled like a record.
@@ -171,7 +171,12 @@ class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):
             else:
                 partitions = repeat(self.topic_partition.partition)
                 values += map(
-                    source.decode_value, columns.values, partitions, columns.offsets, columns.headers
+                    source.decode_value,
+                    columns.values,
+                    partitions,
+                    columns.offsets,
+                    columns.headers,
+                    strict=False,
                 )
         return values
 

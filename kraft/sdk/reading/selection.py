@@ -10,13 +10,13 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.reading.options import ReadOptions
 from kraft.sdk.reading.reader import TopicReader
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _CACHED_TOPICS = 10_000
 """Matching topics whose serializers a reader keeps."""
 
 
-def reader_of(
+def reader_of[K, V](
     runtime: ClientRuntime,
     topics: str | re.Pattern[str] | Iterable[str | TypedTopic[K, V]],
     topic_named: Callable[[str], TypedTopic[K, V]],

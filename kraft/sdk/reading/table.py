@@ -14,7 +14,7 @@ from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.latest_records import LatestRecords, TableMapping
 from kraft.sdk.reading.whole_topic import whole_topic_options
 from kraft.sdk.schemas.errors import RegistryError
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _log = logging.getLogger(__name__)
 
@@ -24,7 +24,7 @@ _IDLE_WAIT = 0.5
 """Seconds that a table waits for records while no `catch_up` is running."""
 
 
-class AsyncTable(TableMapping[K, V]):
+class AsyncTable[K, V](TableMapping[K, V]):
     """The latest value of each key: `async with topic.table() as prices`, then `prices["tea"]`.
 
     A table is a read-only mapping in memory, which follows its topic in the background. A tombstone deletes

@@ -8,7 +8,7 @@ from datetime import datetime
 from kraft.sdk.reading.options import ReadOptions
 from kraft.sdk.reading.reader import TopicReader
 from kraft.sdk.reading.records import ConsumerRecords
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _BATCH_RECORDS = 10_000
 
@@ -20,7 +20,7 @@ def whole_topic_options() -> ReadOptions:
     )
 
 
-async def read_whole(
+async def read_whole[K, V](
     topic: TypedTopic[K, V],
     take: Callable[[ConsumerRecords[K, V]], object],
     since: datetime | int | None = None,
@@ -40,7 +40,7 @@ async def read_whole(
             take(batch)
 
 
-async def values_of(topic: TypedTopic[K, V]) -> list[V]:
+async def values_of[K, V](topic: TypedTopic[K, V]) -> list[V]:
     """All values, ordered by partition and offset."""
     found: dict[int, list[V]] = {}
     await read_whole(

@@ -8,7 +8,6 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from copy import copy
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import quote
 from uuid import UUID
 from weakref import WeakValueDictionary
@@ -19,8 +18,6 @@ from msgspec.structs import replace
 from kraft.schemas.prefix import SchemaKey
 from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
 from kraft.sdk.schemas.transport import RegistryTransport, refusal_in
-
-T = TypeVar("T")
 
 DEFAULT_CONTEXT = ":.:"
 """The scope whose settings hold for each subject without a context."""
@@ -275,7 +272,7 @@ class RegistryApi:
         steps = ("subjects", subject, *(() if version is None else ("versions", version)))
         await self.call(object, "DELETE", steps, query=_flags(permanent=permanent))
 
-    async def _if_served(self, kind: type[T], steps: tuple[str | int, ...], query: str = "") -> T | None:
+    async def _if_served[T](self, kind: type[T], steps: tuple[str | int, ...], query: str = "") -> T | None:
         """Read a route that older registries lack."""
         try:
             return await self.call(kind, "GET", steps, query=query)
@@ -284,7 +281,7 @@ class RegistryApi:
                 raise
             return None
 
-    async def call(
+    async def call[T](
         self, kind: type[T], method: str, steps: tuple[str | int, ...], body: object = None, query: str = ""
     ) -> T | None:
         """Call the route with the path `steps`. Returns None if the registry lacks the named thing."""
@@ -295,7 +292,7 @@ class RegistryApi:
         if status == HTTPStatus.OK:
             try:
                 return msgspec.json.decode(content, type=kind)
-            except (msgspec.DecodeError, UnicodeError):
+            except msgspec.DecodeError, UnicodeError:
                 raise RegistryError(
                     f"The response to {path} is not from a schema registry. Check the URL."
                 ) from None

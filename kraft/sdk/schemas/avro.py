@@ -9,7 +9,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from functools import partial
 from io import BytesIO
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from uuid import UUID
 
 import fastavro
@@ -33,8 +33,6 @@ from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, Wri
 from kraft.sdk.schemas.rules import warn_of_rules
 from kraft.sdk.table_models import TableModels
 
-T = TypeVar("T")
-
 MAX_REFERENCES = 200
 """Schemas that one writer's schema may refer to, directly or indirectly."""
 
@@ -45,14 +43,14 @@ _NATIVE = (bytes, bytearray, datetime, date, time, UUID)
 _Read = Callable[[BytesIO], object]
 
 
-def avro_format(kind: Any, text: str | None) -> SchemaFormat[T]:
+def avro_format[T](kind: Any, text: str | None) -> SchemaFormat[T]:
     """The format of a type, or of a union of event classes; raises TypeError or ValueError."""
     if text is None and event_classes(kind):
         return AvroUnionFormat(kind)
     return AvroFormat(kind, text)
 
 
-class _ResolvingFormat(SchemaFormat[T]):
+class _ResolvingFormat[T](SchemaFormat[T]):
     """Reads each record with its writer's schema. `load` turns the result of `_reading` into the type."""
 
     def __init__(self, kind: Any, text: str, load: Callable[[Any], Any]) -> None:
@@ -96,7 +94,7 @@ class _ResolvingFormat(SchemaFormat[T]):
         """Make the function that reads the values of a writer's schema."""
 
 
-class AvroFormat(_ResolvingFormat[T]):
+class AvroFormat[T](_ResolvingFormat[T]):
     """Avro for one type. Reading follows Avro's schema resolution, to the user's `text` or a derived schema.
 
     With a derived schema, the writer's records and enums may have any name.
@@ -149,7 +147,7 @@ class AvroFormat(_ResolvingFormat[T]):
         return read
 
 
-class AvroUnionFormat(_ResolvingFormat[T]):
+class AvroUnionFormat[T](_ResolvingFormat[T]):
     """Avro for a union of event classes. A record's name in the writer's schema selects the class."""
 
     def __init__(self, kind: Any) -> None:

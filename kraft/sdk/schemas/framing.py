@@ -6,7 +6,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from copy import copy
-from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Self, TypedDict, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, TypedDict, get_args
 from weakref import WeakKeyDictionary
 
 from kraft.schemas.prefix import SchemaKey, prefix_length, prefix_of, schema_key_of
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from kraft.schemas.avro.codec import ParsedAvro
     from kraft.sdk.runtime import ClientRuntime
 
-T = TypeVar("T")
 
 _log = logging.getLogger("kraft.sdk.schemas")
 
@@ -69,7 +68,7 @@ MAX_WRITERS = 1000
 """Writers' schemas that one serializer keeps."""
 
 
-class WriterCache(Generic[T]):
+class WriterCache[T]:
     """A format's entries for the writers' schemas, by subject and id, least recently used first."""
 
     def __init__(self, most: int) -> None:
@@ -107,7 +106,7 @@ class WriterCache(Generic[T]):
                     del self.entries[next(iter(self.entries))]
 
 
-class SchemaFormat(ABC, Generic[T]):
+class SchemaFormat[T](ABC):
     """Encodes and decodes the values of one type, without the prefix."""
 
     kind: object = None
@@ -156,7 +155,7 @@ class _ClusterRegistry(RegistryApi):
         self.formats: WeakKeyDictionary[SchemaFormat[Any], SchemaFormat[Any]] = WeakKeyDictionary()
 
 
-class RegistrySerializer(Serializer[T]):
+class RegistrySerializer[T](Serializer[T]):
     """Registers a format's schema before the first record, and puts the schema's id before each value.
 
     Without `api`, the serializer takes the registry of its topic's cluster.

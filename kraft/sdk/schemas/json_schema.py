@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -18,14 +18,11 @@ from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, Wri
 from kraft.sdk.schemas.rules import check_writer
 from kraft.sdk.tagged_unions import EventTags
 
-T = TypeVar("T")
-
-
 _DRAFT_7 = "http://json-schema.org/draft-07/schema#"
 _DEFINITIONS = "#/definitions/"
 
 
-class JsonSchemaFormat(SchemaFormat[T]):
+class JsonSchemaFormat[T](SchemaFormat[T]):
     """JSON for one type. Values are checked against the type, and against the user's schema `text`.
 
     Computed fields are stored unless the user's schema refuses them.

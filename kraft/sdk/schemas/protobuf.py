@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
@@ -20,8 +20,6 @@ from kraft.sdk.round_trip import wrong_type
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.framing import MAX_WRITERS, SchemaFormat, SchemaText, WriterCache
 from kraft.sdk.schemas.rules import check_writer, warn_of_rules
-
-T = TypeVar("T")
 
 _log = logging.getLogger("kraft.sdk.schemas")
 
@@ -39,7 +37,7 @@ _BUILT_IN = ("google/protobuf/", "google/type/", "confluent/")
 """Imports that registries know without a reference."""
 
 
-class ProtobufFormat(SchemaFormat[T]):
+class ProtobufFormat[T](SchemaFormat[T]):
     """Protobuf for one generated class. `text` replaces the derived text of the class's file."""
 
     def __init__(self, kind: type[T], text: str | None) -> None:

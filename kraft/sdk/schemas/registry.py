@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from ssl import SSLContext
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 import msgspec
 
@@ -17,8 +17,6 @@ from kraft.sdk.serializers import Serializer
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
-
-T = TypeVar("T")
 
 
 class SchemaRegistry:
@@ -53,7 +51,7 @@ class SchemaRegistry:
             )
 
     @overload
-    def avro(
+    def avro[T](
         self,
         kind: type[T],
         *,
@@ -61,14 +59,14 @@ class SchemaRegistry:
         **options: Unpack[SubjectOptions],
     ) -> Serializer[T]: ...
     @overload
-    def avro(
+    def avro[T](
         self,
         kind: TypeForm[T],
         *,
         schema: str | Mapping[str, object] | None = None,
         **options: Unpack[SubjectOptions],
     ) -> Serializer[T]: ...
-    def avro(
+    def avro[T](
         self,
         kind: Any,
         *,
@@ -82,7 +80,7 @@ class SchemaRegistry:
             form: SchemaFormat[T] = avro_format(kind, _text(schema))
         return RegistrySerializer(self._api, form, options)
 
-    def protobuf(
+    def protobuf[T](
         self, kind: type[T], *, schema: str | None = None, **options: Unpack[SubjectOptions]
     ) -> Serializer[T]:
         """Store the messages of a class that protoc has generated. Needs the extra `protobuf`.
@@ -96,7 +94,7 @@ class SchemaRegistry:
         return RegistrySerializer(self._api, form, options)
 
     @overload
-    def json_schema(
+    def json_schema[T](
         self,
         kind: type[T],
         *,
@@ -104,14 +102,14 @@ class SchemaRegistry:
         **options: Unpack[SubjectOptions],
     ) -> Serializer[T]: ...
     @overload
-    def json_schema(
+    def json_schema[T](
         self,
         kind: TypeForm[T],
         *,
         schema: str | Mapping[str, object] | None = None,
         **options: Unpack[SubjectOptions],
     ) -> Serializer[T]: ...
-    def json_schema(
+    def json_schema[T](
         self,
         kind: Any,
         *,

@@ -23,6 +23,6 @@ def refusal_in(status: int, content: bytes) -> tuple[int, str]:
     """The error code of a response, and its reason in one line."""
     try:
         refusal = msgspec.json.decode(content, type=_Refusal)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         refusal = _Refusal()
     return refusal.error_code, " ".join(f"HTTP {status} {refusal.message or ''}".split()).rstrip(".")

@@ -26,15 +26,13 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import cache, partial
 from types import UnionType
-from typing import Annotated, Any, Final, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, Literal, Union, cast, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from kafkawire.durations import DURATION_EXAMPLES, duration_ms, duration_seconds
 from kraft.client.errors import SettingsError
 from kraft.sdk.errors import UsageError
-
-_Options = TypeVar("_Options", bound=Mapping[str, Any])
 
 NOT_GIVEN: Final = object()
 """The value of empty text."""
@@ -49,13 +47,13 @@ class OptionTextError(ValueError):
     """Text does not fit an option's type. The message names the expected text, and never quotes the value."""
 
 
-def options_from_text(
-    options: _Options,
+def options_from_text[Options: Mapping[str, Any]](
+    options: Options,
     declaration: type,
     error: Callable[[str], Exception] = SettingsError,
     *,
     skipped: Container[str] = (),
-) -> _Options:
+) -> Options:
     """Copy `options`, with all text read by the types of the TypedDict `declaration`; raises `error`.
 
     The `skipped` options, and options that the declaration lacks, pass unchanged.
@@ -70,7 +68,7 @@ def options_from_text(
             raise error(f"{name}={given!r} is wrong. Pass {expected}.") from None
         if value is not NOT_GIVEN:
             understood[name] = value
-    return cast(_Options, understood)
+    return cast(Options, understood)
 
 
 def switch_from_text(name: str, given: object) -> bool:

@@ -151,7 +151,7 @@ class AdminClients:
                 quorum = await self._parts.controller.describe_quorum(CATCH_UP_TIMEOUT)
                 while driver.applied_index + 1 < quorum.high_watermark:  # noqa: ASYNC110 - has no event
                     await asyncio.sleep(_CATCH_UP_CHECK)
-        except (TimeoutError, KafkaError):
+        except TimeoutError, KafkaError:
             return "this controller has not caught up with an active controller since its start"
         self._has_caught_up = True
         return None

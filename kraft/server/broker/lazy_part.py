@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec.structs import replace
 
@@ -38,10 +38,7 @@ class PartGroup(Protocol):
     def parts(self) -> Sequence[Part]: ...
 
 
-Group = TypeVar("Group", bound=PartGroup)
-
-
-class LazyPart(Part, Generic[Group]):
+class LazyPart[Group: PartGroup](Part):
     """Keeps a place in the broker's list for the parts that `build` assembles.
 
     The parts are built at the first use of `service`, at the first image that `is_needed`, or when another

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.steps import Done, Steps, advance
@@ -19,8 +19,6 @@ from kraft.server.stepping.runner import StepPolicy, run_steps
 from kraft.server.stepping.turns import Turns
 from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation
 from logstore.steps import BlockingCall, LogStep, LogSteps, RemoteLoad
-
-T = TypeVar("T")
 
 USUAL_BYTES: Final = 8 * 1024 * 1024
 """The decompressed size in bytes that most batches stay below."""
@@ -68,7 +66,7 @@ class RecordWork:
         async with lane.permits:
             return await run_steps(batch.steps(lane.limit), _InTurns(self._turns))
 
-    async def search(self, steps: LogSteps[T]) -> T:
+    async def search[T](self, steps: LogSteps[T]) -> T:
         """Run a search of a log. Searches that decompress large batches run one at a time."""
         policy = _Search(self._turns, self._large.permits)
         try:

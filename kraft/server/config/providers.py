@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -25,11 +25,11 @@ _PACKAGE: Final = "org.apache.kafka.common.config.provider."
 _REFERENCE: Final = re.compile(r"\$\{([^{}:]*+):(?:([^}:]*+):)?([^}]*+)\}")
 _USUAL_NAMES: Final = ("file", "dir", "directory", "env")
 
-_Provider: TypeAlias = Callable[[str, str], str]
+type _Provider = Callable[[str, str], str]
 """Takes a reference's path and key, and returns the value. Raises ValueError or ConfigError."""
 
 
-_Locate: TypeAlias = Callable[[str], str]
+type _Locate = Callable[[str], str]
 
 
 def resolve_references(reader: SettingsReader, environment: Mapping[str, str], locate: _Locate = str) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TypeVar
 
 from kraft.server.config.setting import ConfigError, Setting
 from metadata.configs.types import (
@@ -16,8 +15,6 @@ from metadata.configs.types import (
     checked_value,
     without_credentials,
 )
-
-T = TypeVar("T")
 
 
 class SettingsReader:
@@ -34,7 +31,7 @@ class SettingsReader:
             if setting.warning is not None:
                 self.warn(name, setting.warning)
 
-    def take(self, name: str, parse: Callable[[str], T], *, secret: bool = False) -> T | None:
+    def take[T](self, name: str, parse: Callable[[str], T], *, secret: bool = False) -> T | None:
         """The parsed value, or None if the key is not set or `parse` raises ValueError."""
         setting = self.unread.pop(name, None)
         if setting is None:
@@ -52,7 +49,7 @@ class SettingsReader:
             self.warn(name, slip)
         return value
 
-    def take_or_warn(self, name: str, parse: Callable[[str], T]) -> T | None:
+    def take_or_warn[T](self, name: str, parse: Callable[[str], T]) -> T | None:
         """As `take`, for a key that the node can do without: an invalid value is only a warning."""
 
         def parse_or_warn(text: str) -> T | None:

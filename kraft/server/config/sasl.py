@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import urlsplit
 
 from kraft.client.security.jaas import LoginModule, parse_modules, parse_sections
@@ -69,7 +69,7 @@ _ONCE_WITHOUT_EFFECT: Final = (
     "delegation.token.max.lifetime.ms",
 )
 
-_Report: TypeAlias = Callable[[str, str], None]
+type _Report = Callable[[str, str], None]
 """Refuses a key for a reason, or warns of it."""
 
 

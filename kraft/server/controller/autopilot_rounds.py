@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -31,8 +31,6 @@ from metadata.autopilot.standstill import Standstill
 from metadata.autopilot.votes import VoteChange, is_promotion_due, next_vote_change
 from metadata.controller.commands.autopilot_commands import SteerReply
 from metadata.controller.decision import ControllerConfig, View
-
-T = TypeVar("T")
 
 INTERVAL: Final = 0.5
 """Seconds between two looks. A look costs as much as the nodes are many, and most lead to no decision."""
@@ -181,7 +179,7 @@ class Rounds:
             memory.freeing(now),
         )
 
-    async def _finish(self, steps: Steps[T]) -> T:
+    async def _finish[T](self, steps: Steps[T]) -> T:
         results: list[T] = []
 
         def keeping() -> Iterator[None]:

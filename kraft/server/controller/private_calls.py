@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from kafkawire.private.call import A, PrivateCall, R
+from kafkawire.private.call import PrivateCall
 from kraft.server.controller.service import ControllerService
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
@@ -16,7 +16,7 @@ from metadata.calls import PRIVATE_PREFIX
 from metadata.serde import from_wire
 
 
-def serve_private(
+def serve_private[A, R](
     handlers: Handlers,
     service: ControllerService,
     call: PrivateCall[A, R],

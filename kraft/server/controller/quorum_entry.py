@@ -63,7 +63,7 @@ async def known_quorum(peer: Peer) -> KnownQuorum | None:
     """Ask a controller; None if it does not reply, or refuses."""
     try:
         return from_wire(KnownQuorum, (await peer.call(KNOWN_QUORUM, None, timeout=CALL_TIMEOUT)).value)
-    except (PeerError, KafkaError):
+    except PeerError, KafkaError:
         return None
 
 

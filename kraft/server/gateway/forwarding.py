@@ -179,7 +179,7 @@ async def _exchange(
             async for chunk in upstream.content.iter_any():
                 async with asyncio.timeout(WRITE_SECONDS):
                     await response.write(chunk)
-    except (aiohttp.ClientError, OSError):
+    except aiohttp.ClientError, OSError:
         if not response.prepared:
             advice = (
                 "A change may have taken effect. See the node's log; the next request starts a new process."

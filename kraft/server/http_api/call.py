@@ -6,7 +6,7 @@ import asyncio
 import codecs
 from collections.abc import Mapping
 from contextlib import ExitStack
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from aiohttp import web
@@ -17,8 +17,6 @@ from kraft.server.http_api.budget import SharedLimit
 from kraft.server.http_api.clients import CallerClient
 from kraft.server.http_api.errors import RestCode, RestError
 from kraft.server.security.http_callers import HttpCaller, HttpCallers
-
-T = TypeVar("T")
 
 JSON: Final = "application/json"
 HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Cache-Control": "no-store"}
@@ -60,7 +58,7 @@ class RestCall(msgspec.Struct, frozen=True):
         if not self.callers.is_current(self.caller):
             raise RestError(RestCode.NO_LOGIN, "The login has expired, or its user was removed.")
 
-    async def body(self, kind: type[T], *, takes_quoted_numbers: bool = False) -> T:
+    async def body[T](self, kind: type[T], *, takes_quoted_numbers: bool = False) -> T:
         """Read the body. An empty body counts as `{}`."""
         self.memory.check(self.principal)
         limit, request = self.max_bytes, self.request
@@ -70,7 +68,7 @@ class RestCall(msgspec.Struct, frozen=True):
         self.hold(len(data))
         return parsed(data.removeprefix(codecs.BOM_UTF8) or b"{}", kind, strict=not takes_quoted_numbers)
 
-    def query(self, kind: type[T]) -> T:
+    def query[T](self, kind: type[T]) -> T:
         """The parameters of the URL."""
         try:
             return msgspec.convert(dict(self.request.query), kind, strict=False)
@@ -105,7 +103,7 @@ class RestCall(msgspec.Struct, frozen=True):
             raise
 
 
-def parsed(document: bytes, kind: type[T], invalid_code: int = 422, *, strict: bool = True) -> T:
+def parsed[T](document: bytes, kind: type[T], invalid_code: int = 422, *, strict: bool = True) -> T:
     """Decode JSON. Raises RestError."""
     if document.count(b"{") > MAX_OBJECTS:
         raise RestError(413, f"The JSON has more than {MAX_OBJECTS:,} opening braces. Send fewer records.")

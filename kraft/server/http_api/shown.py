@@ -6,11 +6,9 @@ import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
-
-T = TypeVar("T")
 
 ShownFormat = Literal["json", "string", "binary"]
 WantedFormat = Annotated[
@@ -64,6 +62,6 @@ def _shown(data: bytes | None, wanted: ShownFormat) -> tuple[Any, ShownFormat | 
     return data, "binary"
 
 
-async def aside(work: Callable[[], T], *, is_small: bool) -> T:
+async def aside[T](work: Callable[[], T], *, is_small: bool) -> T:
     """Do long work in a thread. There is one thread, so one batch is decompressed at a time."""
     return work() if is_small else await asyncio.get_running_loop().run_in_executor(DECODER, work)

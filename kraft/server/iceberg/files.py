@@ -49,7 +49,7 @@ async def send_file(request: web.Request, name: TableFileName, read: Read) -> we
             async with asyncio.timeout(WRITE_SECONDS):
                 await response.prepare(request)
                 await response.write(piece)
-    except (BucketError, OSError):
+    except BucketError, OSError:
         if not response.prepared:
             raise
         if request.transport is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Collection, Coroutine, Sequence
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -33,8 +33,6 @@ from kraft.server.object_store.table_folder import ChecksumCache, TableFolder
 from logstore.remote.extents import BucketError, DamagedObjectError, MissingObjectError
 from metadata.controller.commands.bucket_commands import CommitIcebergTable
 from metadata.records import IcebergGap, IcebergTableRecord
-
-T = TypeVar("T")
 
 FIRST_PAUSE: Final = 0.2
 LONGEST_PAUSE: Final = 20.0
@@ -70,7 +68,7 @@ class _FolderFiles:
         self._checked_by_pages: set[str] = set()
         self._loop = asyncio.get_running_loop()
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     def _folder(self) -> TableFolder:

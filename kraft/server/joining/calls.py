@@ -64,7 +64,7 @@ async def ask(
     except aiohttp.ClientConnectorError as error:
         number = error.os_error.errno or 0
         raise PeerUnavailable(os.strerror(number).lower() if number > 0 else _no_name(error)) from None
-    except (aiohttp.ClientError, OSError, ValueError, ProtocolError):
+    except aiohttp.ClientError, OSError, ValueError, ProtocolError:
         raise PeerUnavailable("the port is not the node listener of a kraft-node") from None
 
 
@@ -81,6 +81,6 @@ async def respond(
             answering = Answering(token, await read_at_most(request.content.iter_any(), MAX_QUESTION_BYTES))
     except OtherTokenError:
         return web.Response(status=403, body=mismatch_response(token))
-    except (ProtocolError, TimeoutError, ConnectionError):
+    except ProtocolError, TimeoutError, ConnectionError:
         return web.Response(status=400, text="not a request to join\n")
     return web.Response(body=answering.response(await answer(answering.question)))

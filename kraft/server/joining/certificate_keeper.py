@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Collection
 from datetime import UTC, datetime
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from kraft.credentials.certificate_folder import CertificateFolder, CertificateFolderError
 from kraft.credentials.certificates import Validity
@@ -23,8 +23,6 @@ from kraft.server.joining.exchange import Comparison, Standing
 from kraft.server.joining.rollover import obstacle_to_step
 from kraft.server.joining.secure_files import SecureFiles
 from kraft.server.security.tls.node_tls import WATCH_INTERVAL
-
-_T = TypeVar("_T")
 
 CHECK_INTERVAL: Final = 2.0
 LOAD_SECONDS: Final = 3 * WATCH_INTERVAL
@@ -162,10 +160,10 @@ class CertificateKeeper:
             "rollover.step", steps=progress.version.steps, next=progress.next_step or "none", due=due
         )
 
-    async def _in_folder(self, work: Callable[[CertificateFolder], _T]) -> _T:
+    async def _in_folder[T](self, work: Callable[[CertificateFolder], T]) -> T:
         folder = self._files.folder(self._now())
 
-        def locked() -> _T:
+        def locked() -> T:
             with folder.locked():
                 return work(folder)
 

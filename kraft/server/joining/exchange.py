@@ -18,7 +18,7 @@ from __future__ import annotations
 import hashlib
 import re
 import ssl
-from typing import Final, TypeVar
+from typing import Final
 
 import cbor2
 import msgspec
@@ -33,8 +33,6 @@ from kraft.server.joining.tokens import JoinToken
 from kraft.server.transport.errors import ProtocolError
 from kraft.server.transport.handshake import mac
 from kraft.server.transport.messages import decode_value
-
-_T = TypeVar("_T")
 
 JOIN_PATH: Final = "/kraft/join"
 AUTHORITY_PATH: Final = "/kraft/authority"
@@ -223,7 +221,7 @@ def _seal(key: bytes, value: msgspec.Struct) -> bytes:
     return ChaCha20Poly1305(key).encrypt(_NONCE, msgspec.json.encode(value), None)
 
 
-def _open(key: bytes, sealed: bytes, expected: type[_T]) -> _T | None:
+def _open[T](key: bytes, sealed: bytes, expected: type[T]) -> T | None:
     """The sealed value, or None if another key has sealed it."""
     try:
         return msgspec.json.decode(ChaCha20Poly1305(key).decrypt(_NONCE, sealed, None), type=expected)

@@ -71,7 +71,7 @@ def read_membership(directory: str) -> MembershipFile | None:
     path = Path(directory, MEMBERSHIP_FILE)
     try:
         return _parse(intact_text(_read(path), _read_copy(path), _parse))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise JoinError(f"cannot read {path}: {error.strerror}. Check its owner and permissions.") from None

@@ -62,7 +62,7 @@ def _source_towards(peer: Address) -> str | None:
         with socket.socket(family, kind) as probe:
             probe.connect(address)  # only selects the route
             return str(probe.getsockname()[0])
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return None
 
 

@@ -92,7 +92,7 @@ class SecureFiles:
                 declared.update(fingerprints(path.read_text("utf-8")))
         try:
             issuing = fingerprints(self.folder().authority_key.read_text("utf-8"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return True  # the renewal reports the damage
         return not declared.isdisjoint(issuing)
 
@@ -126,7 +126,7 @@ class SecureFiles:
             with folder.locked():
                 folder.check_files()
                 return msgspec.json.encode(SharedAuthority(folder).export())
-        except (CertificateFolderError, OSError, ValueError):
+        except CertificateFolderError, OSError, ValueError:
             return None
 
     def take_over_authority(self, encoded: bytes) -> None:
@@ -138,7 +138,7 @@ class SecureFiles:
         """The fingerprint that the join token pins."""
         try:
             return fingerprints(self._layout.trust_store.read_text("utf-8"))[0]
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise JoinError(f"{self._layout.trust_store} has no certificate. Restore the file.") from None
 
     def adopt(self, authority: Authority) -> None:
@@ -215,7 +215,7 @@ class SecureFiles:
 def _own_certificate(folder: CertificateFolder) -> StoredCertificate | None:
     try:
         return folder.read("node", NODE_NAME)
-    except (FileNotFoundError, CertificateFolderError):
+    except FileNotFoundError, CertificateFolderError:
         return None
 
 

@@ -162,7 +162,7 @@ async def _send(request: web.Request, pieces: Iterable[bytes]) -> web.StreamResp
                     await response.write(piece)
                 await pace.pause()
             await response.write_eof()
-    except (ConnectionError, TimeoutError):
+    except ConnectionError, TimeoutError:
         if request.transport is not None:
             request.transport.abort()
     return response

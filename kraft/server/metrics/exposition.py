@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
@@ -17,8 +17,6 @@ from prometheus_client.registry import Collector
 from kraft.server.metrics.naming import MetricNames, MetricSpec, NameFamily
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import Pace
-
-T = TypeVar("T")
 
 SCRAPED_ITEMS_PER_STEP: Final = 50
 PIECE: Final = 64 * 1024
@@ -69,7 +67,7 @@ class Exposition:
         """Whether further rows would be dropped."""
         return self._room <= 0
 
-    async def chunks(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
+    async def chunks[T](self, items: Iterable[T]) -> AsyncIterator[list[T]]:
         """Iterate with pauses. `items` must tolerate changes of the node's state in between."""
         rest = iter(items)
         while chunk := list(islice(rest, SCRAPED_ITEMS_PER_STEP)):

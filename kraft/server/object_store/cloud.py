@@ -8,7 +8,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from obstore.exceptions import BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
@@ -25,8 +25,7 @@ from kraft.server.object_store.store import StoredObject, check_name
 from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from metadata.configs.store_urls import StoreUrl
 
-T = TypeVar("T")
-_Client: TypeAlias = S3Store | GCSStore | AzureStore
+type _Client = S3Store | GCSStore | AzureStore
 
 TIMEOUT = 180.0
 """Seconds for a call with all its attempts, whatever the options say."""
@@ -135,7 +134,7 @@ class CloudStore:
                     with contextlib.suppress(MissingObjectError):
                         await self._call("delete in", self._store.delete_async(name), name)
 
-    async def _call(self, verb: str, request: Awaitable[T], name: str | None = None) -> T:
+    async def _call[T](self, verb: str, request: Awaitable[T], name: str | None = None) -> T:
         """Await a request. `name` is the object that the request expects."""
         try:
             async with asyncio.timeout(TIMEOUT):

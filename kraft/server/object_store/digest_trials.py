@@ -11,7 +11,7 @@ import contextlib
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.confirming import Receipt, RefusedError, WrongDigestError
@@ -22,7 +22,7 @@ TRUSTED_FOR: Final = 3600.0
 RETRY_AFTER: Final = 60.0
 """Seconds after a trial without a result."""
 
-Put: TypeAlias = Callable[[str, Buffer], Awaitable[str]]
+type Put = Callable[[str, Buffer], Awaitable[str]]
 """Sends an object, and returns its ETag. Raises BucketError."""
 
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
@@ -19,8 +19,6 @@ from kraft.server.object_store.threads import in_own_thread
 from kraft.system import files
 from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from replication.backups.names import OWNERS
-
-T = TypeVar("T")
 
 MAX_THREADS: Final = 8
 TIMEOUT = 60.0
@@ -63,7 +61,7 @@ class DirectoryStore:
         for at in range(0, len(names), NAMES_PER_CALL):
             await self._call("delete in", partial(self._delete, names[at : at + NAMES_PER_CALL]))
 
-    async def _call(self, verb: str, work: Callable[[], T]) -> T:
+    async def _call[T](self, verb: str, work: Callable[[], T]) -> T:
         def run() -> T:
             self._look_for_markers()
             return work()
@@ -143,7 +141,7 @@ class DirectoryStore:
             self._check_mounted()
             raise UnreadableObjectError(f"cannot read {name} in {self.url}: {_cause(error)}") from None
 
-    def _walk(self, folder: str) -> Generator[StoredObject, None, None]:
+    def _walk(self, folder: str) -> Generator[StoredObject]:
         try:
             entries = os.scandir(self._path(folder))
         except FileNotFoundError:

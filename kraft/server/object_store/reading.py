@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from kafkawire.aliases import Buffer
 from kafkawire.steps import Done, advance
@@ -12,8 +11,6 @@ from kraft.server.object_store.store import ObjectStore
 from logstore.remote.extents import BucketError, DamagedObjectError, Extent, MissingObjectError, Reading
 from replication.backups.catalog import Catalog, base_of, decode_catalog
 from replication.backups.names import CATALOGS, CatalogName
-
-T = TypeVar("T")
 
 ReadExtent = Callable[[Extent], Awaitable[Buffer]]
 
@@ -55,7 +52,7 @@ async def read_extent(stores: Sequence[ObjectStore], extent: Extent) -> Buffer:
     )
 
 
-async def finish_reading(read: ReadExtent, reading: Reading[T]) -> T:
+async def finish_reading[T](read: ReadExtent, reading: Reading[T]) -> T:
     """The result of a reading."""
     step = advance(reading)
     while not isinstance(step, Done):

@@ -17,7 +17,7 @@ import asyncio
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 from msgspec.structs import replace
@@ -33,8 +33,6 @@ from logstore.remote.spans import Span, children, page_of
 from logstore.remote.upload.packing import Packer
 from replication.backups.catalog import Catalog, CatalogTopic
 from replication.backups.names import DATA
-
-T = TypeVar("T")
 
 COPIES_AT_ONCE: Final = 8
 COPIES_PER_STEP: Final = 1000
@@ -237,7 +235,7 @@ class RepackStep:
         return Extent(name, 0, len(content), crc32c(content)), index_extent
 
 
-async def _all(jobs: Iterable[Awaitable[T]]) -> list[T]:
+async def _all[T](jobs: Iterable[Awaitable[T]]) -> list[T]:
     """The results of concurrent jobs. An error is raised only when all jobs have ended."""
     results = []
     for result in await asyncio.gather(*jobs, return_exceptions=True):

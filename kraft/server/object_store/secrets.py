@@ -71,7 +71,7 @@ def authority_of(catalog: Catalog, key: str) -> bytes | None:
         return None
     try:
         return _decrypt(str(catalog.name), catalog.authority, key, _AUTHORITY_LABEL)
-    except (BucketError, UnknownRecordError):
+    except BucketError, UnknownRecordError:
         return None
 
 
@@ -83,7 +83,7 @@ def _decrypt(name: str, secrets: bytes, key: str, *labels: bytes) -> bytes:
         raise UnknownRecordError("the secrets have an unknown encryption")
     try:
         return _cipher(key, head).decrypt(secrets[_HEAD_BYTES:], [head, *labels])
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise BucketError(f"{SECRETS_KEY} is not the key with which {name} was written") from None
 
 

@@ -6,14 +6,11 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from kraft.server.system.threads import give_way
 
-T = TypeVar("T")
 
-
-def in_own_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+def in_own_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Run `work` in a new thread that gives way to the event loop. The caller limits the number."""
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()

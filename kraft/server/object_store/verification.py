@@ -99,7 +99,7 @@ async def verify_step(
 
 async def _pieces_of_catalog(
     catalog: Catalog, read: ReadExtent, first: VerifyCursor, topics: Collection[str]
-) -> AsyncGenerator[_PlacedPiece, None]:
+) -> AsyncGenerator[_PlacedPiece]:
     for place, (topic_id, topic) in enumerate(sorted(catalog.topics.items())):
         if place < first.topic or (topics and topic.name not in topics):
             continue
@@ -118,7 +118,7 @@ async def _damages_of(catalog: Catalog, read: ReadExtent, placed: _PlacedPiece) 
     return [Damage(topic, placed.topic_id.hex(), partition, *fault) for fault in faults]
 
 
-async def pieces_of_log(log: RemoteLog, read: ReadExtent, offset: int = 0) -> AsyncGenerator[Piece, None]:
+async def pieces_of_log(log: RemoteLog, read: ReadExtent, offset: int = 0) -> AsyncGenerator[Piece]:
     """The pieces that end after `offset`, in order, and then the log's end. Only index pages are read."""
     reached = max(offset, log.start_offset)
     waiting = _ending_after(log.spans, reached)

@@ -13,18 +13,15 @@ from collections.abc import Awaitable, Callable, Generator
 from contextlib import closing
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kafkawire.steps import Done, advance, interrupt
 from kraft.server.stepping.scheduler import Lane
 
-T = TypeVar("T")
-Item = TypeVar("Item")
-
 _LANE = ContextVar[Lane | None]("lane", default=None)
 
 
-async def run_in_lane(lane: Lane, work: Awaitable[T]) -> T:
+async def run_in_lane[T](lane: Lane, work: Awaitable[T]) -> T:
     """Await `work` in the turns of `lane`. A cancellation or an awaited failure reaches it without delay."""
     _LANE.set(lane)
     try:
@@ -33,14 +30,14 @@ async def run_in_lane(lane: Lane, work: Awaitable[T]) -> T:
         del work  # a failed future and its traceback would form a cycle, and keep the request's buffer
 
 
-async def run_in_parents_lane(process: Callable[[Item], Awaitable[T]], item: Item) -> T:
+async def run_in_parents_lane[Item, T](process: Callable[[Item], Awaitable[T]], item: Item) -> T:
     """Process an item in a task of its own, which shares the lane of the task that has created it, if any."""
     lane = _LANE.get()
     return await (process(item) if lane is None else run_in_lane(lane, process(item)))
 
 
 @types.coroutine
-def _take_steps(lane: Lane, steps: Generator[Any, None, T]) -> Generator[Any, None, T]:
+def _take_steps[T](lane: Lane, steps: Generator[Any, None, T]) -> Generator[Any, None, T]:
     """Stand between a task and its coroutine, as `yield from steps` would."""
     awaited: list[object] = []
     failures: list[BaseException] = []  # both lists are emptied on use, to avoid cycles with a traceback

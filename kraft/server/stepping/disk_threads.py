@@ -9,13 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.read_threads import ReadThreads
 from kraft.server.system.threads import HAS_THREAD_CLOCKS, own_cpu_clock
-
-T = TypeVar("T")
 
 MAX_THREADS: Final = 64
 """More threads than callers; each caller runs one operation at a time. Threads start on demand."""
@@ -34,7 +32,7 @@ class ThreadJob:
     def __init__(self) -> None:
         self._clock: Callable[[], int] | None = None
 
-    def run(self, work: Callable[[], T]) -> T:
+    def run[T](self, work: Callable[[], T]) -> T:
         """Do the work in the calling thread."""
         self._clock = own_cpu_clock()
         try:
@@ -56,19 +54,19 @@ def running_jobs() -> Collection[ThreadJob]:
     return _jobs.get(asyncio.get_running_loop(), ())
 
 
-def in_disk_thread(work: Callable[[], T], *, counts_progress: bool = False) -> asyncio.Future[T]:
+def in_disk_thread[T](work: Callable[[], T], *, counts_progress: bool = False) -> asyncio.Future[T]:
     """Run `work` in a disk thread, as one of the `running_jobs` unless the work `counts_progress` itself."""
     if counts_progress:
         return asyncio.get_running_loop().run_in_executor(_THREADS, work)
     return _as_job(_THREADS, work)
 
 
-def read_in_background(work: Callable[[], T]) -> asyncio.Future[T]:
+def read_in_background[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """As `in_disk_thread`, for work that changes nothing, and that the exit need not wait for."""
     return _as_job(_READERS, work)
 
 
-def _as_job(threads: Executor, work: Callable[[], T]) -> asyncio.Future[T]:
+def _as_job[T](threads: Executor, work: Callable[[], T]) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
     if not HAS_THREAD_CLOCKS:
         return loop.run_in_executor(threads, work)

@@ -9,7 +9,7 @@ import heapq
 from collections import OrderedDict
 from enum import IntEnum, StrEnum, auto
 from itertools import count
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 
 class WorkClass(StrEnum):
@@ -78,10 +78,7 @@ class Account:
         return 1 + (MAX_WEIGHT - 1) * min(self.backlog, 1)
 
 
-AccountT = TypeVar("AccountT", bound=Account)
-
-
-class ClassQueue(Generic[AccountT]):
+class ClassQueue[AccountT: Account]:
     """The waiting lanes of one class."""
 
     def __init__(self) -> None:
@@ -154,7 +151,7 @@ class ClassQueue(Generic[AccountT]):
         account.went_ahead_in = None
 
 
-class FairShares(Generic[AccountT]):
+class FairShares[AccountT: Account]:
     """Orders the lanes that wait for a turn. `now` is in monotonic seconds."""
 
     def __init__(self) -> None:

@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kafkawire.errors import KafkaError
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 def resolve(future: asyncio.Future[Any], outcome: Any) -> None:
@@ -24,7 +21,7 @@ def resolve(future: asyncio.Future[Any], outcome: Any) -> None:
         future.set_result(outcome)
 
 
-class Later(Generic[T]):
+class Later[T]:
     """A result or a KafkaError that has one receiver. A coroutine may await it like a future.
 
     A future calls back in the next pass of the event loop, but `resolve` calls the receiver at once. So the
@@ -40,7 +37,7 @@ class Later(Generic[T]):
         self._receiver: Callable[[T | KafkaError], object] | None = None
 
     @staticmethod
-    def of(result: U) -> Later[U]:
+    def of[U](result: U) -> Later[U]:
         """A result that is known already."""
         known: Later[U] = Later()
         known.resolve(result)
@@ -60,7 +57,7 @@ class Later(Generic[T]):
         else:
             receiver(self._early[0])
 
-    def map(self, convert: Callable[[T | KafkaError], U]) -> Later[U]:
+    def map[U](self, convert: Callable[[T | KafkaError], U]) -> Later[U]:
         """The converted outcome. `convert` is this outcome's receiver."""
         converted: Later[U] = Later()
         self.then(lambda outcome: converted.resolve(convert(outcome)))

@@ -9,7 +9,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from functools import cache, partial
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.log_waits import until_ready
@@ -19,8 +19,6 @@ from logstore.busy import Busy
 from logstore.disk.memory_share import scaled
 from logstore.segments.loads import DiskLoad, Load
 from logstore.steps import RemoteLoad
-
-T = TypeVar("T")
 
 THREADS_PER_DISK: Final = 2
 """One thread verifies while the other waits. More threads take the cores and the GIL from the event loop."""
@@ -73,7 +71,7 @@ async def loaded(load: Load) -> None:
             load.leave(is_over.set)
 
 
-async def when_at_hand(attempt: Callable[[], T | Load | Busy]) -> T:
+async def when_at_hand[T](attempt: Callable[[], T | Load | Busy]) -> T:
     """Repeat an attempt after each of its loads, and whenever its log is busy.
 
     The attempt must check that its log is still in use.

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class OwnedTasks:
@@ -17,7 +15,7 @@ class OwnedTasks:
         self._on_failure = on_failure
         self._tasks: dict[asyncio.Task[Any], None] = {}  # ordered, to keep simulations deterministic
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work`. After `close`, the task is cancelled before its first step."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks[task] = None

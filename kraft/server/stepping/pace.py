@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from kraft.process.clock import Clock
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane, turn_length
-
-T = TypeVar("T")
 
 FULL_BACKLOG_AFTER: Final = 10.0
 """Seconds of waiting for turns after which a background job has its largest share."""
@@ -50,7 +48,7 @@ class Pace:
             self._lane.backlog += (resumed - paused) / FULL_BACKLOG_AFTER
 
 
-async def in_turns(
+async def in_turns[T](
     items: Iterable[T], clock: Clock, work_class: WorkClass = WorkClass.BACKGROUND
 ) -> AsyncIterator[T]:
     """Yield the items, and pause whenever a turn is used up."""

@@ -7,9 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class ReadThreads(Executor):
@@ -25,7 +23,7 @@ class ReadThreads(Executor):
         self._unstarted = most
         self._prepare = prepare
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """See `Executor`."""
         future: Future[T] = Future()
         self._queue.put((future, partial(fn, *args, **kwargs)))
@@ -40,7 +38,7 @@ class ReadThreads(Executor):
             _run(*self._queue.get())
 
 
-def _run(future: Future[T], work: Callable[[], T]) -> None:
+def _run[T](future: Future[T], work: Callable[[], T]) -> None:
     if future.set_running_or_notify_cancel():
         try:
             future.set_result(work())

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Any, TypeVar, assert_never, overload
+from typing import Any, assert_never, overload
 
 from kafkawire.steps import Done, advance
 from kraft.server.stepping.disk_threads import in_disk_thread, read_in_background
@@ -18,8 +18,6 @@ from kraft.server.stepping.log_waits import until_ready
 from logstore.busy import Busy
 from logstore.segments.loads import DiskLoad
 from logstore.steps import BlockingCall, BlockingRead, LogStep, LogSteps, RemoteLoad
-
-T = TypeVar("T")
 
 
 class StepPolicy:
@@ -54,7 +52,7 @@ class StepPolicy:
 
 
 @overload
-async def run_steps(steps: LogSteps[T], policy: StepPolicy) -> T: ...
+async def run_steps[T](steps: LogSteps[T], policy: StepPolicy) -> T: ...
 @overload
 async def run_steps(steps: Iterator[LogStep], policy: StepPolicy) -> object: ...
 async def run_steps(steps: Iterator[LogStep], policy: StepPolicy) -> Any:

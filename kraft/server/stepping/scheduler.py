@@ -9,12 +9,10 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from functools import cached_property, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from kraft.server.stepping.fair_shares import MAX_WEIGHT, Account, FairShares, RequestQueue, WorkClass
-
-T = TypeVar("T")
 
 PASS_BUDGET = 0.005
 """Seconds of one pass for all work that arrives, and again for all work that waits."""
@@ -157,7 +155,7 @@ class Lane(Account):
             return False
         return scheduler.spent < PASS_BUDGET
 
-    def run_now(self, work: Callable[[float], T]) -> T:
+    def run_now[T](self, work: Callable[[float], T]) -> T:
         """Give work one turn at once, and count it against the allowance. Returns its result.
 
         Renewing the allowance costs a pass of the loop. That is put off until a whole turn has been spent, so

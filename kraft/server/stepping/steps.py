@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import TypeVar
 
 from kafkawire.steps import Steps
 from kraft.server.stepping.budgets import ITEMS_PER_STEP
 
-T = TypeVar("T")
-Item = TypeVar("Item")
 
-
-def collect(items: Iterable[T]) -> Steps[list[T]]:
+def collect[T](items: Iterable[T]) -> Steps[list[T]]:
     """List a lazy iterable, one item in each step."""
     collected = []
     for item in items:
@@ -22,7 +18,7 @@ def collect(items: Iterable[T]) -> Steps[list[T]]:
     return collected
 
 
-def collect_nested(items: Iterable[Steps[T]]) -> Steps[list[T]]:
+def collect_nested[T](items: Iterable[Steps[T]]) -> Steps[list[T]]:
     """Like `collect`, for items that take steps themselves."""
     collected = []
     for steps in items:
@@ -31,7 +27,7 @@ def collect_nested(items: Iterable[Steps[T]]) -> Steps[list[T]]:
     return collected
 
 
-def in_chunks(work: Callable[[list[Item]], object], items: Iterable[Item]) -> Steps[None]:
+def in_chunks[Item](work: Callable[[list[Item]], object], items: Iterable[Item]) -> Steps[None]:
     """Pass ITEMS_PER_STEP items to `work` in each step."""
     rest = iter(items)
     while chunk := list(islice(rest, ITEMS_PER_STEP)):
@@ -39,7 +35,7 @@ def in_chunks(work: Callable[[list[Item]], object], items: Iterable[Item]) -> St
         yield
 
 
-def clear_in_steps(items: list[Item]) -> Steps[None]:
+def clear_in_steps[Item](items: list[Item]) -> Steps[None]:
     """Empty a list. Freeing a hundred thousand items at once would block the event loop."""
     while items:
         del items[-ITEMS_PER_STEP:]

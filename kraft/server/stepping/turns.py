@@ -16,7 +16,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -24,10 +24,6 @@ from kafkawire.steps import Done, Steps, advance
 from kraft.server.stepping.fair_shares import RequestQueue, WorkClass
 from kraft.server.stepping.scheduler import Lane, Resumable
 from kraft.server.stepping.steps import collect
-
-T = TypeVar("T")
-Item = TypeVar("Item")
-
 
 YOUNG_FOR: Final = 0.05
 """The seconds of work after which a request counts as old."""
@@ -103,7 +99,7 @@ class Turns:
         """Long requests that wait for their next turn."""
         return len(self._jobs)
 
-    def begin(
+    def begin[T](
         self, steps: Steps[T], client: RequestOrigin | None = None, *, payer: RequestOrigin | None = None
     ) -> T | asyncio.Future[T]:
         """Run the first turn. Returns the result if the work is done, else a future.
@@ -129,7 +125,7 @@ class Turns:
         stage.enter(partial(self._take_turn, job, stage))
         return job.result
 
-    async def finish(
+    async def finish[T](
         self, steps: Steps[T], client: RequestOrigin | None = None, *, payer: RequestOrigin | None = None
     ) -> T:
         """Do all of the work, for callers that are coroutines anyway. See `begin`."""
@@ -139,15 +135,15 @@ class Turns:
         finally:
             del begun  # a failed future and its traceback would form a cycle, and keep the request's buffer
 
-    async def each(self, change: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
+    async def each[Item, T](self, change: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
         """Apply `change` to each item in steps. The work continues if the client disconnects."""
         return await self.collect(map(change, items))
 
-    async def collect(self, items: Iterable[T]) -> list[T]:
+    async def collect[T](self, items: Iterable[T]) -> list[T]:
         """List a lazy iterable in steps. The work continues if the client disconnects."""
         return await self.finish(collect(items))
 
-    def _advance(self, steps: Steps[T], until: float) -> Done[T] | None:
+    def _advance[T](self, steps: Steps[T], until: float) -> Done[T] | None:
         """Take at least one step, and more until the given time. Returns None if steps remain."""
         now = self._now
         done = advance(steps)

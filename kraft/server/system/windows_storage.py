@@ -21,15 +21,13 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.aliases import Buffer
 from kraft.system.files import REFUSAL_PAUSES
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.files import DELETED
 from logstore.disk.storage import BLOCK, File, MakeRoom, Stamp, Storage, StorageError, StorageFullError
-
-T = TypeVar("T")
 
 REMOVED: Final = f".removed{DELETED}"
 """The suffix of a removed file that is still in use. A node on Linux removes such a file from a log too."""
@@ -210,7 +208,7 @@ class WindowsStorage:
 
     # Operations for `WindowsFile`.
 
-    def use(self, shared: _SharedFile, operation: Callable[[File], T], size: int = 0) -> T:
+    def use[T](self, shared: _SharedFile, operation: Callable[[File], T], size: int = 0) -> T:
         """Run an operation on the file's handle. `size` is the space that the operation may need."""
 
         def run() -> T:
@@ -246,7 +244,7 @@ class WindowsStorage:
             finally:
                 self._lock.release()
 
-    def _locked(self, path: str, operation: Callable[[], T], size: int = 0) -> T:
+    def _locked[T](self, path: str, operation: Callable[[], T], size: int = 0) -> T:
         """Run an operation under the lock, and again for as long as `MakeRoom` frees space."""
         while True:
             try:
@@ -260,7 +258,7 @@ class WindowsStorage:
                     raise
                 size *= 2  # another program may take the space first
 
-    def _on_disk(self, operation: Callable[[str], T], path: str) -> T:
+    def _on_disk[T](self, operation: Callable[[str], T], path: str) -> T:
         """Run an operation of the disk on a path, and again while another program is in the way."""
         pauses = iter(REFUSAL_PAUSES)
         while True:

@@ -59,7 +59,7 @@ def read_identity(directory: Path) -> KafkaIdentity | None:
     path = directory / META_PROPERTIES
     try:
         text = path.read_text("latin-1")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     values = {key: each.text for key, each in parse_properties(text, str(path)).items()}
     node_id = values.get("node.id") or values.get("broker.id") or ""

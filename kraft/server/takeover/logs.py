@@ -8,7 +8,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 from zlib import crc32
 
@@ -26,8 +26,6 @@ from logstore.disk.storage import LocalFile, LocalStorage
 from logstore.epochs import EpochStart
 from logstore.segments.index import OFFSET_ENTRY
 from logstore.segments.scan import in_order, scan_headers, scan_valid
-
-T = TypeVar("T")
 
 LET_KAFKA_FINISH: Final = "Let Kafka run until it has finished, and stop it cleanly."
 _LIVE_ATTEMPTS: Final = 5
@@ -138,7 +136,7 @@ def examine_live_log(folder: Path) -> KafkaLog | None:
     return replace(log, segments=(*log.segments[:-1], last))
 
 
-def despite_deletions(read: Callable[[Path], T], folder: Path) -> T:
+def despite_deletions[T](read: Callable[[Path], T], folder: Path) -> T:
     """Read a log's folder, and begin again if a running Kafka deletes a file meanwhile."""
     for _ in range(_LIVE_ATTEMPTS - 1):
         with contextlib.suppress(FileNotFoundError):

@@ -6,7 +6,7 @@ import base64
 import contextlib
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 from urllib.parse import unquote_plus
 from uuid import UUID
 
@@ -47,9 +47,6 @@ ROOTS: Final = (
 _DEFAULT_ENTITY: Final = "<default>"
 _ENCRYPTED: Final = "encryptedPassword:"
 """A part of each value that Kafka has encrypted with its `password.encoder.secret`."""
-
-T = TypeVar("T")
-Code = TypeVar("Code", bound=IntEnum)
 
 
 class _Cluster(msgspec.Struct):
@@ -104,7 +101,7 @@ class _Tree:
         """The paths of all descendants of `root`, relative to `root`."""
         return sorted(path[len(root) + 1 :] for path in self._znodes if path.startswith(f"{root}/"))
 
-    def read(self, path: str, shape: type[T]) -> T | None:
+    def read[T](self, path: str, shape: type[T]) -> T | None:
         """The JSON of a znode. None if the znode is absent or empty, as a mere parent is."""
         data = self._znodes.get(path)
         with self.interpreting(path):
@@ -264,7 +261,7 @@ def _acls(tree: _Tree) -> Iterator[Acl]:
                     )
 
 
-def _code(codes: type[Code], word: str) -> Code:
+def _code[Code: IntEnum](codes: type[Code], word: str) -> Code:
     """The code for a word such as `DescribeConfigs`. Raises KeyError."""
     return {each.name.replace("_", ""): each for each in codes}[word.upper()]
 

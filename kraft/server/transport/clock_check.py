@@ -185,7 +185,7 @@ async def _date_ms(http: aiohttp.ClientSession, address: Address) -> int | None:
         url = URL.build(scheme="http", host=address.host, port=address.port, path="/health")
         async with http.head(url) as response:
             return int(parsedate_to_datetime(response.headers["Date"]).timestamp() * 1000)
-    except (aiohttp.ClientError, OSError, ValueError, KeyError, OverflowError):
+    except aiohttp.ClientError, OSError, ValueError, KeyError, OverflowError:
         return None
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kraft.launch.secure.local_security import LocalSecurity
     from kraft.sdk.client import AsyncClient
     from kraft.sdk.serializers import ValueType
-    from kraft.sdk.typed_topic import K, TypedTopic, V
+    from kraft.sdk.typed_topic import TypedTopic
     from kraft.sync.client import SyncClient
     from kraft.sync.typed_topic import SyncTypedTopic
 
@@ -182,13 +182,13 @@ class ProcessCluster:
         return TopicName(topic)
 
     @overload
-    def values(self, topic: TypedTopic[K, V] | SyncTypedTopic[K, V]) -> list[V]: ...
+    def values[K, V](self, topic: TypedTopic[K, V] | SyncTypedTopic[K, V]) -> list[V]: ...
     @overload
     def values(self, topic: str) -> list[bytes]: ...
     @overload
-    def values(self, topic: str, *, value: ValueType[V]) -> list[V]: ...
+    def values[V](self, topic: str, *, value: ValueType[V]) -> list[V]: ...
     @overload
-    def values(self, topic: str, *, value: TypeForm[V]) -> list[V]: ...
+    def values[V](self, topic: str, *, value: TypeForm[V]) -> list[V]: ...
     def values(self, topic: Any, *, value: Any = None) -> list[Any]:
         """Read all committed values of a topic, ordered by partition and offset.
 

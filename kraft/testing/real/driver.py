@@ -8,7 +8,6 @@ import contextlib
 import os
 import threading
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from kafkawire.errors import KafkaError
 from kraft.launch.children import StartError
@@ -16,8 +15,6 @@ from kraft.system.loops import EventLoop
 from kraft.testing.real.errors import ClusterError
 from kraft.testing.real.layout import ClusterLayout
 from kraft.testing.real.supervisor import TIMEOUT, ClusterSupervisor, supervised
-
-T = TypeVar("T")
 
 
 class SupervisorThread:
@@ -55,7 +52,7 @@ class SupervisorThread:
                 raise
             started.set_exception(error)
 
-    def call(self, action: str, work: Callable[[ClusterSupervisor], Awaitable[T]]) -> T:
+    def call[T](self, action: str, work: Callable[[ClusterSupervisor], Awaitable[T]]) -> T:
         """Run `work` on the thread, and wait for the result. Raises ClusterError, which names `action`."""
         if os.getpid() != self._pid:
             raise ClusterError(f"cannot {action} in a forked process. Call from the process of the cluster.")

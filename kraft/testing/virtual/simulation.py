@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, Protocol, TypeVar, get_args
+from typing import TYPE_CHECKING, Literal, Protocol, get_args
 
 if TYPE_CHECKING:
     from kraft.sdk.typed_topic import TypedTopic
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 FaultKind = Literal[
     "node-crash",
@@ -62,7 +60,7 @@ class Simulation(Protocol):
         committed a new offset or finished a task for `quiet` seconds.
         """
 
-    async def values(self, topic: TypedTopic[K, V]) -> list[V]:
+    async def values[K, V](self, topic: TypedTopic[K, V]) -> list[V]:
         """Read all committed values of a topic, ordered by partition and offset."""
 
 

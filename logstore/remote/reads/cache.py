@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Sized
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -24,7 +24,6 @@ from logstore.remote.extents import BucketError, DamagedObjectError, Extent, Mis
 from logstore.segments.loads import RemoteReadError, WouldWait
 from logstore.steps import RemoteLoad
 
-V = TypeVar("V", bound=Sized)
 Waiter = Callable[[], None]
 
 ENTRY_BYTES: Final = 4096
@@ -53,13 +52,13 @@ class ExtentRequest(msgspec.Struct, eq=False):
     waiters: dict[Waiter, RemoteLoad] = {}
 
 
-class _Entry(msgspec.Struct, Generic[V]):
+class _Entry[V: Sized](msgspec.Struct):
     value: V
     arrived_at: float
     used_at: float
 
 
-class ExtentCache(Generic[V]):
+class ExtentCache[V: Sized]:
     """`size` counts the bytes of the kept and the requested extents. Only a lone extent exceeds `capacity`.
 
     An unfinished extent is in use for `idle_after` after each read. `wake` is called when `next_request` may
@@ -216,7 +215,7 @@ class ExtentCache(Generic[V]):
         self.size -= len(entry.value) + ENTRY_BYTES
 
 
-class _ExtentLoad(RemoteLoad, Generic[V]):
+class _ExtentLoad[V: Sized](RemoteLoad):
     def __init__(self, cache: ExtentCache[V], extent: Extent, topic_id: bytes) -> None:
         self._cache = cache
         self._extent = extent

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Final, NamedTuple, TypeAlias, get_args
+from typing import Final, NamedTuple, get_args
 from uuid import UUID
 
 import msgspec
@@ -374,7 +374,7 @@ class Tick(msgspec.Struct, frozen=True):
     """A timer event: fence brokers with expired sessions, balance leaders if due. Never sent by a node."""
 
 
-Command: TypeAlias = (
+Command = (
     RegisterBroker
     | BrokerHeartbeat
     | BrokerConnected
@@ -409,7 +409,7 @@ Command: TypeAlias = (
     | Tick
 )
 
-Reply: TypeAlias = (
+Reply = (
     RegisterBrokerReply
     | BrokerHeartbeatReply
     | EmptyReply

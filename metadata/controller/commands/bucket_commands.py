@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
 from uuid import UUID
 
 import msgspec
@@ -139,7 +138,7 @@ class ForgetIcebergTable(msgspec.Struct, frozen=True):
     folder: str
 
 
-IcebergCommand: TypeAlias = BeginIcebergTable | CommitIcebergTable | DropIcebergTable | ForgetIcebergTable
+IcebergCommand = BeginIcebergTable | CommitIcebergTable | DropIcebergTable | ForgetIcebergTable
 
 
 class BucketReply(msgspec.Struct, frozen=True):
@@ -148,7 +147,7 @@ class BucketReply(msgspec.Struct, frozen=True):
     offset: int
 
 
-BucketCommand: TypeAlias = (
+BucketCommand = (
     SetBucket
     | CommitCatalog
     | AnnounceCatalog

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeAlias
 from uuid import UUID
 
 import msgspec
@@ -107,7 +106,7 @@ class MirrorReply(msgspec.Struct, frozen=True):
     problems: tuple[MirrorProblem, ...] = ()
 
 
-MirrorCommand: TypeAlias = (
+MirrorCommand = (
     SaveMirror
     | DeleteMirror
     | SyncMirrorTopics

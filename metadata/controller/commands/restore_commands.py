@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 from uuid import UUID
 
 import msgspec
@@ -87,6 +87,6 @@ class HandOverUnbuilt(msgspec.Struct, frozen=True):
     partition_epoch: int
 
 
-RestoreCommand: TypeAlias = (
+RestoreCommand = (
     BeginRestore | ImportMetadata | CompleteRestore | RestoreOneTopic | ReportBuiltLogs | HandOverUnbuilt
 )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -39,7 +38,6 @@ from metadata.image import INTERNAL_TOPICS, MetadataImage
 from metadata.machines import count_machines
 from metadata.records import ConfigResourceType, MetadataRecord, MirrorRecord, TopicRecord
 
-_R = TypeVar("_R")
 _Records = Sequence[MetadataRecord]
 
 
@@ -79,7 +77,7 @@ class _TopicSync:
         self._now = now
         self._now_ms = now_ms
 
-    def run(self) -> Generator[_Records, View, None]:
+    def run(self) -> Generator[_Records, View]:
         """Raises KafkaError."""
         source, image = self._source, self.view.image
         self._check_running()
@@ -105,7 +103,7 @@ class _TopicSync:
             reply = yield from self._take(alter_configs(self.view, change), self._if_following)
             _check(reply.resources[0].error_message)
 
-    def _create(self) -> Generator[_Records, View, None]:
+    def _create(self) -> Generator[_Records, View]:
         source = self._source
         floor = raised_floor(self.view.image, source.leader_epoch)
         if floor.leader_epoch > self.view.image.leader_epoch_floor:
@@ -124,9 +122,9 @@ class _TopicSync:
         reply = yield from self._take(self._topics.create(self.view, creation, self._now), self._as_mirrored)
         _check(reply.topics[0].error_message)
 
-    def _take(
-        self, steps: DecisionSteps[_R], amend: Callable[[_Records], _Records]
-    ) -> Generator[_Records, View, _R]:
+    def _take[R](
+        self, steps: DecisionSteps[R], amend: Callable[[_Records], _Records]
+    ) -> Generator[_Records, View, R]:
         """Take the steps of another command. A promotion may come in between, so `amend` checks each step."""
         with closing(steps):
             step = advance(steps)

@@ -13,7 +13,6 @@ Release 0.3.0 wrote ACLs and tokens without a level. Its clusters get level 4 wh
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.all_commands import RegisterBroker
@@ -30,7 +29,7 @@ from metadata.levels import (
 )
 from metadata.records import FeatureLevelRecord, SupportedFeature
 
-ControllerSupport: TypeAlias = Mapping[int, int | None]
+ControllerSupport = Mapping[int, int | None]
 """The highest level of each other controller: 0 if it states no level, None for a voter without a link."""
 
 

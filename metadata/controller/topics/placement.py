@@ -132,9 +132,7 @@ class Placement:
                 yield from self._count(block, repeats, is_new=True)
         return placed
 
-    def _count(
-        self, partitions: Iterable[ReplicaIds], times: int, *, is_new: bool
-    ) -> Generator[int, None, None]:
+    def _count(self, partitions: Iterable[ReplicaIds], times: int, *, is_new: bool) -> Generator[int]:
         """Count partitions of the topic. The totals already include those that are not new."""
         led, held = Counter[int](), Counter[int]()
         for replicas in partitions:
@@ -200,7 +198,7 @@ class Placement:
                     break
         return best, least
 
-    def _fill_up(self, light: int, partitions: Sequence[list[int]]) -> Generator[int, None, None]:
+    def _fill_up(self, light: int, partitions: Sequence[list[int]]) -> Generator[int]:
         """Let a broker replace followers that have at least two more replicas of the topic.
 
         A broker cannot follow where it leads, so the leaders of the last partitions may have missed a turn.

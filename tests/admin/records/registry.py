@@ -38,7 +38,7 @@ class SubjectRegistry:
             return web.json_response(self._result(request.method, steps, body))
         except LookupError:
             return web.json_response({"error_code": 40401}, status=404)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return web.json_response({"error_code": 42201}, status=422)
 
     def _result(self, method: str, steps: list[str], body) -> object:

@@ -7,7 +7,6 @@ import random
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import TypeVar
 from uuid import UUID
 
 import pytest
@@ -32,8 +31,6 @@ from tests.waiting import until
 
 ROOT = "data"
 TIMEOUT = 20.0
-
-R = TypeVar("R")
 
 
 class SlowStorage(MemoryStorage):
@@ -84,7 +81,7 @@ class Broker:
         found = TopicsImage.of(topics)
         self.changes.metadata_received(MetadataImage(offset=self._offset, topics=found))
 
-    async def ask(self, question: Callable[[GroupShard], R]) -> R:
+    async def ask[R](self, question: Callable[[GroupShard], R]) -> R:
         return await self.groups.runtime.observe(0, lambda shard, *_: question(shard))
 
     async def write(self, record: LogRecord) -> None:

@@ -135,5 +135,5 @@ def _create_container(server: Azurite) -> bool:
         try:
             connection.request("PUT", f"{path}?restype=container", headers=headers)
             return connection.getresponse().status in {HTTPStatus.CREATED, HTTPStatus.CONFLICT}
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False

@@ -89,7 +89,7 @@ class Kernels:
 
     def decoded(self) -> Any:
         section, count = self._sample[:2]
-        return list(map(Row, *self._module("decoding").decode_columns(section, count, 0, 0)))
+        return list(map(Row, *self._module("decoding").decode_columns(section, count, 0, 0), strict=False))
 
     def values(self) -> object:
         section, count = self._sample[:2]

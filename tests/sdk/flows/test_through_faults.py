@@ -70,7 +70,7 @@ async def transactions(sim: Simulation, orders: kraft.Topic, output: kraft.Topic
                     await tx.send(k.topic("output", value=int), number)
                     _ = 1 / (number % 5)
                 committed.add(number)
-            except (kraft.TransactionAbortedError, ZeroDivisionError):
+            except kraft.TransactionAbortedError, ZeroDivisionError:
                 aborted.add(number)
 
     serve(sim, write)

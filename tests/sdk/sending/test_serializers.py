@@ -24,7 +24,7 @@ class Line:
 class Order:
     id: str
     lines: list[Line] = field(default_factory=list)
-    parent: "Order | None" = None
+    parent: Order | None = None
 
 
 class Payment(msgspec.Struct, rename="camel"):

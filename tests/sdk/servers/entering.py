@@ -8,18 +8,15 @@ import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import pytest
-
-T = TypeVar("T")
 
 SERVERS_VARIABLE = "JAVA_TEST_SERVERS"
 """Names the folder of servers that `python -m tests.sdk.servers` has started."""
 
 
-def shared(
+def shared[T](
     name: str,
     kind: type[T],
     start: Callable[[Path], contextlib.AbstractAsyncContextManager[T]],
@@ -35,7 +32,7 @@ def shared(
 
 
 @contextlib.contextmanager
-def entered(server: contextlib.AbstractAsyncContextManager[T]) -> Iterator[T]:
+def entered[T](server: contextlib.AbstractAsyncContextManager[T]) -> Iterator[T]:
     """Enter `server` on an event loop in another thread."""
     ready: Future[T] = Future()
     finished: Future[None] = Future()

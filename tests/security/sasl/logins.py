@@ -85,7 +85,7 @@ class Client:
         """Whether a request that needs a login gets a response."""
         try:
             return bool((await self.call(ApiKey.METADATA, 4, topics=[])).brokers)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return False
 
     async def rest(self) -> bytes:

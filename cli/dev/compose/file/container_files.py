@@ -62,7 +62,7 @@ def content_of(service: Service, path: str) -> bytes | None:
         is_inside = mount.resolve().is_relative_to(top.resolve())
         is_small_file = is_inside and mount.is_file() and mount.stat().st_size <= _LARGEST_FILE
         return mount.read_bytes() if is_small_file else None
-    except (OSError, ValueError, RuntimeError):
+    except OSError, ValueError, RuntimeError:
         return None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from functools import partial
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -17,10 +16,8 @@ from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 
-PlanT = TypeVar("PlanT")
 
-
-class PlanPreview(msgspec.Struct, Generic[PlanT], frozen=True):
+class PlanPreview[PlanT](msgspec.Struct, frozen=True):
     """A change that has not happened. POST /api/plans/{id}/apply makes exactly this change."""
 
     id: str
@@ -93,7 +90,7 @@ class ApiCall:
             reason = f"cluster {self.console.name!r} is protected, and its name was not given"
             raise OperationError(FailureKind.DECLINED, reason, "Give the name as `confirm`.")
 
-    def preview(
+    def preview[PlanT](
         self, plan: PlanT, apply: Callable[[Target, PlanT], Coroutine[object, None, object]]
     ) -> PlanPreview[PlanT]:
         """Keep a plan. Applying the plan will require every action that this call has required."""

@@ -5,18 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from kraft.admin.console.guard import MAX_REQUESTS, ApiError
-
-T = TypeVar("T")
 
 FAILURE_DELAY: Final = 1.0
 MAX_WAITING: Final = 16
 """Attempts of one address, in progress or waiting."""
 
 
-class LoginAttempts(Generic[T]):
+class LoginAttempts[T]:
     """Runs the attempts of an address one at a time. A refused attempt keeps its turn for FAILURE_DELAY."""
 
     def __init__(self) -> None:

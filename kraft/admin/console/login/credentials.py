@@ -51,7 +51,7 @@ class Credentials(msgspec.Struct, frozen=True):
         try:
             payload = urlsafe_b64decode(self.secret.split(".")[1] + "==")
             return f"User:{msgspec.json.decode(payload, type=_Claims).sub[:_MAX_NAME]}"
-        except (IndexError, ValueError, RecursionError, msgspec.DecodeError):
+        except IndexError, ValueError, RecursionError, msgspec.DecodeError:
             return "the token's user"
 
 

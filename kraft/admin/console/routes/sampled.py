@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Reversible
 from itertools import islice
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
@@ -14,8 +14,6 @@ from kraft.admin.console.api.route import RouteArguments
 from kraft.admin.operations.watching.traffic import LagPoint, RatePoint
 from kraft.admin.operations.watching.watcher import ClusterView
 from kraft.process.clock import SystemClock
-
-PointT = TypeVar("PointT", RatePoint, LagPoint)
 
 TREND_POINTS: Final = 20
 SHORTEST_GAP_MS: Final = 20_000
@@ -41,7 +39,7 @@ def sample_times(view: ClusterView) -> SampleTimes:
     return SampleTimes(SystemClock().wall_ms(), max(SHORTEST_GAP_MS, GAP_INTERVALS * view.interval_ms))
 
 
-def trend(points: Reversible[PointT], gap_ms: int) -> list[PointT]:
+def trend[PointT: (RatePoint, LagPoint)](points: Reversible[PointT], gap_ms: int) -> list[PointT]:
     """The latest points since a gap, oldest first, for a small chart without a time axis."""
     latest: list[PointT] = []
     for point in islice(reversed(points), TREND_POINTS):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from kafkawire.private.call import A, PrivateCall
+from kafkawire.private.call import PrivateCall
 from kafkawire.private.restore_points import (
     KEEP_POINT,
     RELEASE_POINT,
@@ -50,7 +50,7 @@ async def release_point(target: Target, name: str) -> None:
     await _until_done(target, RELEASE_POINT, ReleasePoint(name))
 
 
-async def _until_done(target: Target, call: PrivateCall[A, KeptReply], argument: A) -> None:
+async def _until_done[A](target: Target, call: PrivateCall[A, KeptReply], argument: A) -> None:
     while True:
         reply = await ask(target, call, argument)
         if reply.is_done:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
 from kafkawire.private.backups import NewerData, RestorePoint
-from kafkawire.private.call import A, PrivateCall, R
+from kafkawire.private.call import PrivateCall
 from kafkawire.private.restore_points import (
     DESCRIBE_POINT,
     LIST_POINTS,
@@ -68,7 +68,7 @@ class BrokerReader:
                 raise denial(error.code, "ALTER") from None
             raise
 
-    async def _ask(self, call: PrivateCall[A, R], argument: A) -> R:
+    async def _ask[A, R](self, call: PrivateCall[A, R], argument: A) -> R:
         with translated():
             await self._target.cluster.metadata(())
         for broker_id in sorted(self._target.cluster.brokers.keys() - self._failed, reverse=True)[:2]:

@@ -16,7 +16,7 @@ from kafkawire.private.backups import (
     BackupStatus,
     CheckBackups,
 )
-from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.call import Nothing, PrivateCall
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.target import Target
@@ -61,7 +61,7 @@ def problem_lines(problems: tuple[BackupProblem, ...]) -> list[str]:
     return [f"broker{'s' * (len(ids) > 1)} {', '.join(ids)}: {cause}" for cause, ids in brokers.items()]
 
 
-async def ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
+async def ask[A, R](target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
     """Make a call through the broker `broker_id`, or through any broker."""
     try:
         return await ask_private(

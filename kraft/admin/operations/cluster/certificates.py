@@ -35,7 +35,7 @@ async def read_certificate(target: Target, broker: int) -> BrokerCertificate | N
     try:
         certificate = x509.load_der_x509_certificate(presented)
         subject = certificate.subject.rfc4514_string()
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise ConnectionError(f"the certificate of broker {broker} is malformed") from None
     expires_ms = int(certificate.not_valid_after_utc.timestamp() * 1000)
     issuer = sorted(str(each.value) for each in certificate.issuer)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
@@ -11,8 +11,6 @@ from kraft.admin.operations.requests import wait_until_visible
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, require_topics
 from kraft.client.cluster import CachedTopic, Partition, describe_topics
-
-T = TypeVar("T")
 
 CHANGES_AT_ONCE: Final = 1000
 
@@ -35,7 +33,7 @@ def indexes_by_topic(keys: Iterable[PartitionKey]) -> dict[str, list[int]]:
     return grouped
 
 
-def decision_batches(changes: Sequence[T]) -> Iterator[Sequence[T]]:
+def decision_batches[T](changes: Sequence[T]) -> Iterator[Sequence[T]]:
     """Split changes of partitions or ACLs into requests. A controller limits the records of one decision."""
     for first in range(0, len(changes), CHANGES_AT_ONCE):
         yield changes[first : first + CHANGES_AT_ONCE]

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.private.call import A, Nothing, PrivateCall
+from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.private.disks import (
     DESCRIBE_SPACE,
     LIST_STRAYS,
@@ -113,7 +113,7 @@ async def remove_strays(target: Target, broker: int, strays: Sequence[StrayRepli
     return removed
 
 
-async def _ask(target: Target, broker: int, call: PrivateCall[A, Strays], argument: A) -> Strays:
+async def _ask[A](target: Target, broker: int, call: PrivateCall[A, Strays], argument: A) -> Strays:
     subject, otherwise = "list of stray logs", "Look for `*-stray` in each broker's log directories."
     return await ask_private(target, call, argument, subject=subject, otherwise=otherwise, broker_id=broker)
 

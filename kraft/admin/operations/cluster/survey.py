@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, suppress
-from typing import NamedTuple, Self, TypeVar
+from typing import NamedTuple, Self
 
 import msgspec
 from msgspec.structs import replace
@@ -32,7 +32,6 @@ from kraft.client.cluster import CachedTopic, ClusterClient, Partition
 from kraft.client.connections import CONNECTION_FAILURES, DisconnectedError, failure_reason, silence
 from kraft.client.errors import SecurityError
 
-T = TypeVar("T")
 _FAILURES = (KafkaError, *CONNECTION_FAILURES, ValueError)
 """ValueError stands for a malformed advertised address."""
 LISTING_TIMEOUT = 10.0
@@ -308,7 +307,7 @@ class Surveyor:
         unanswered.__cause__ = max(causes, key=lambda each: isinstance(each, TimeoutError))
         return await explain_unreachable(self._bootstrap, self._options, unanswered)
 
-    async def _try(
+    async def _try[T](
         self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0
     ) -> T | Unknown:
         try:
@@ -316,7 +315,9 @@ class Surveyor:
         except _FAILURES as error:
             return _unknown(error)
 
-    async def _ask(self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0) -> T:
+    async def _ask[T](
+        self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0
+    ) -> T:
         """Send a request to one broker, on the connection for that kind of request.
 
         `patience` extends the wait for the response, but not the wait for the connection.

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from enum import Enum, auto
-from typing import Final, TypeVar
+from typing import Final
 
 from kraft.admin.operations.errors import FAILURES, UNSUPPORTED, explain_failure
-
-T = TypeVar("T")
 
 UNKNOWN_AGES: Final = "the age of some unread records is unknown, so a stuck group may be missed"
 """The usual cause is a user without READ, for whom the brokers name no reason."""
@@ -66,7 +64,7 @@ class Coverage:
         """Note sources that were not read in full. A finding or the caller's limits say why."""
         self._lacking.update(sources)
 
-    async def attempt(self, source: Source, read: Callable[[], Awaitable[T]]) -> T | None:
+    async def attempt[T](self, source: Source, read: Callable[[], Awaitable[T]]) -> T | None:
         """Read a source. A failure is a gap, and gives None."""
         try:
             return await read()

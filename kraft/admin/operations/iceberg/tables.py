@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.private.iceberg import (
     DROP_TABLE,
     FLUSH_TABLE,
@@ -70,7 +70,7 @@ def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:
     )
 
 
-async def _ask(target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
+async def _ask[A, R](target: Target, call: PrivateCall[A, R], argument: A, broker_id: int | None = None) -> R:
     return await ask_private(
         target, call, argument, subject="Iceberg tables", since="0.12.0", broker_id=broker_id
     )

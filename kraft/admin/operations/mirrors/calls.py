@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.private.mirrors import LIST_MIRRORS, MAX_TOPICS_PER_CALL, MirrorListing, MirrorTopics
 from kraft.admin.operations.errors import FailureKind, OperationError, translated
 from kraft.admin.operations.private_calls import ask_private
@@ -13,7 +13,7 @@ from kraft.admin.operations.requests import BrokerResponses, repeat_until
 from kraft.admin.operations.target import Target
 
 
-async def ask(
+async def ask[A, R](
     target: Target,
     call: PrivateCall[A, R],
     argument: A,
@@ -32,7 +32,7 @@ async def ask(
     )
 
 
-async def ask_each(
+async def ask_each[A, R](
     target: Target, call: PrivateCall[A, R], argument: A, timeout: float | None = None
 ) -> BrokerResponses[R]:
     """Make a call at each live broker, concurrently."""

@@ -72,7 +72,7 @@ def _id_and_name(key: bytes, record: DecodedRecord) -> tuple[str, str | None]:
     try:
         head = _CELERY_HEAD.decode((record.value or b"").partition(b"\n")[0])
         task_id, name = head.headers.id or head.properties.correlation_id, head.headers.task
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         own = dict(record.headers)
         task_id, name = _printable(own.get("id")), _printable(own.get("task"))
         task_id = task_id if name else None

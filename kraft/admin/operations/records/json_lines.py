@@ -247,7 +247,7 @@ def _rounded(document: bytes) -> bytes:
     """As `_canonical`, with all numbers as floats."""
     try:
         return json.dumps(json.loads(document, parse_int=float), sort_keys=True).encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _canonical(document)
 
 
@@ -300,7 +300,7 @@ def _field_names(line: bytes) -> set[str]:
         return set()
 
 
-async def export_records(target: Target, query: RecordQuery) -> AsyncGenerator[bytes, None]:
+async def export_records(target: Target, query: RecordQuery) -> AsyncGenerator[bytes]:
     """Yield a query's matches in pieces of whole lines; raises OperationError."""
     scan = await TopicScan.prepare(target, msgspec.structs.replace(query, max_text=None))
     require_online(query.topic, scan.resolved.offline)

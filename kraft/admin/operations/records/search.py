@@ -40,7 +40,7 @@ class SearchStep(msgspec.Struct, frozen=True):
     offline: tuple[int, ...] = ()
 
 
-async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[SearchStep, None]:
+async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[SearchStep]:
     """Yield matches as they are found, and steps without records in between. Use `contextlib.aclosing`."""
     scan = await TopicScan.prepare(target, query)
     async with aclosing(scan.matches()) as steps:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import aclosing
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 import msgspec
@@ -23,8 +23,6 @@ from kraft.schemas.moving.schemas_topic import USUAL_TOPIC, SchemasTopic
 from kraft.schemas.moving.snapshot import ForeignVersion, Snapshot
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.errors import RegistryError
-
-_T = TypeVar("_T")
 
 MAX_BYTES: Final = 1 << 30
 SUBJECTS_AT_ONCE: Final = 8
@@ -120,7 +118,7 @@ class _ApiReader:
         self._snapshot.put(replace(found, deleted=is_deleted, md5=None).at(subject, number))
         _check_size(self._snapshot)
 
-    async def _if_served(self, kind: type[_T], steps: tuple[str | int, ...], query: str = "") -> _T | None:
+    async def _if_served[T](self, kind: type[T], steps: tuple[str | int, ...], query: str = "") -> T | None:
         """Older registries lack routes, and take the name of a context for an invalid subject."""
         try:
             return await self._api.call(kind, "GET", steps, query=query)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -17,9 +17,6 @@ from kraft.admin.operations.schemas.settings import describe_settings
 from kraft.admin.operations.schemas.texts import DifferenceLine, difference, indented
 from kraft.admin.operations.target import Target
 from kraft.sdk.schemas.api import DEFAULT_CONTEXT, SchemaReference, StoredSchema, SubjectVersion
-
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
 MAX_REFERRERS: Final = 100
 """Referring schemas that a description looks up."""
@@ -63,7 +60,9 @@ class VersionDifference(msgspec.Struct, frozen=True):
     lines: tuple[DifferenceLine, ...]
 
 
-async def ask_for_each(items: Sequence[_Item], ask: Callable[[_Item], Awaitable[_Result]]) -> list[_Result]:
+async def ask_for_each[Item, Result](
+    items: Sequence[Item], ask: Callable[[Item], Awaitable[Result]]
+) -> list[Result]:
     """The results of one request for each item, with a few requests under way."""
     results = []
     for start in range(0, len(items), _AT_ONCE):
@@ -107,7 +106,7 @@ async def list_holders(target: Target, schema_id: int, pattern: str | None = Non
         holders = sorted(await target.registry.holders(schema_id, pattern or DEFAULT_CONTEXT))
     holders = [each for each in holders if fnmatchcase(each.subject, pattern or "*")]
     found = await ask_for_each(holders, lambda each: require_version(target, each.subject, each.version))
-    return SubjectList(tuple(map(summary_of, (each.subject for each in holders), found)))
+    return SubjectList(tuple(map(summary_of, (each.subject for each in holders), found, strict=True)))
 
 
 async def describe_subject(target: Target, name: str, version: int | None = None) -> SubjectDetail:

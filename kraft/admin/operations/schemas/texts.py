@@ -85,7 +85,7 @@ def _align_with_brackets(lines: list[DifferenceLine]) -> None:
 
 
 def _equal_lines(left: list[str], right: list[str]) -> int:
-    return sum(takewhile(bool, map(eq, left, right)))
+    return sum(takewhile(bool, map(eq, left, right, strict=False)))
 
 
 def _all_lines(old: list[str], new: list[str]) -> Iterator[DifferenceLine]:

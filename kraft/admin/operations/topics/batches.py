@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
@@ -16,7 +16,6 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.limits import MAX_PARTITIONS, MAX_REPLICATION_FACTOR
 from kraft.admin.operations.units import parse_config_value
 
-T = TypeVar("T")
 NewTopic = CreateTopicsRequest.CreatableTopic
 
 _RECORDS_AT_ONCE: Final = 2000
@@ -25,7 +24,7 @@ _DEFAULT_PARTITIONS: Final = 20
 """A high guess at the cluster's num.partitions."""
 
 
-def batches(items: Iterable[T], records: Callable[[T], int]) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], records: Callable[[T], int]) -> Iterator[list[T]]:
     """Split changes into requests. `records` estimates the metadata records of a change."""
     batch, total = list[T](), 0
     for item in items:

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.private.call import A, PrivateCall, R
+from kafkawire.private.call import PrivateCall
 from kafkawire.private.disks import (
     DESCRIBE_DAMAGE,
     DISCARD_DAMAGE,
@@ -241,7 +241,7 @@ def _name(topic: CachedTopic, partition: Partition) -> ReplicaName:
     return ReplicaName(topic.name, topic.topic_id, partition.index)
 
 
-async def _ask(target: Target, broker: int, call: PrivateCall[A, R], argument: A, timeout: float) -> R:
+async def _ask[A, R](target: Target, broker: int, call: PrivateCall[A, R], argument: A, timeout: float) -> R:
     return await ask_private(
         target, call, argument, subject="damaged ranges", since="0.21.0", broker_id=broker, timeout=timeout
     )

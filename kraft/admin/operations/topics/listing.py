@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import msgspec
 
@@ -21,8 +21,6 @@ from kraft.admin.operations.topics.sizes import TopicStorage, bucket_sizes, repl
 from kraft.admin.operations.units import format_size
 from kraft.client.cluster import CachedTopic, Partition
 from kraft.process.clock import SystemClock
-
-N = TypeVar("N", int, float)
 
 RATE_WINDOW: Final = 60
 """Seconds over which a rate is averaged."""
@@ -202,7 +200,7 @@ async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[Partitio
     try:  # without a quorum, the request would block a shared connection
         async with asyncio.timeout(target.broker_timeout), target.with_settings() as own:
             return {move.key: move for move in await ongoing_moves(own)}
-    except (OperationError, TimeoutError):
+    except OperationError, TimeoutError:
         return {}
 
 
@@ -260,5 +258,5 @@ def _summary(
     )
 
 
-def _total(parts: list[N | None]) -> N | None:
+def _total[N: (int, float)](parts: list[N | None]) -> N | None:
     return None if None in parts else sum(cast("list[N]", parts))

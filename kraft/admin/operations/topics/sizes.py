@@ -108,7 +108,7 @@ async def topic_storage(
         try:
             async with asyncio.timeout(target.broker_timeout):
                 described = await topic_values(target, [each.name for each in part], (_POLICY, _TIERED))
-        except (OperationError, TimeoutError):
+        except OperationError, TimeoutError:
             break
         configs = {each.name: each.values() for each in described.resources}
         for topic in part:

@@ -68,7 +68,7 @@ class ReplayMarks:
 
 
 def _runs(edges: list[int]) -> Iterable[range]:
-    return map(range, edges[::2], edges[1::2])
+    return map(range, edges[::2], edges[1::2], strict=False)
 
 
 def _prefix(offset: int) -> str:

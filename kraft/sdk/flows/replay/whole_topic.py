@@ -15,12 +15,12 @@ from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.reader import TopicReader
 from kraft.sdk.reading.whole_topic import whole_topic_options
 from kraft.sdk.settings.options import producer_options
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import TypedTopic
 
 _log = logging.getLogger(__name__)
 
 
-async def replay_topic(
+async def replay_topic[K, V](
     topic: TypedTopic[K, V],
     group: str,
     target: str | None,
@@ -34,7 +34,7 @@ async def replay_topic(
     options["until_end"], options["isolation_level"] = True, "read_committed"
     allowed = ReplayOrigins(runtime, topic.name, origins)
 
-    async def chosen() -> AsyncGenerator[tuple[Letter, Origin | str], None]:
+    async def chosen() -> AsyncGenerator[tuple[Letter, Origin | str]]:
         """Read the topic, and yield the dead letters to send, each with its origin or else the target."""
         await reader.seek("earliest")
         log_starts = {each.partition: offset for each, offset in reader.positions.items()}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -13,9 +13,9 @@ from kafkawire.steps import Steps
 from kraft.server.broker.access.screening import Denial, Screening
 from kraft.server.security.audit import AuditedAction
 
-Need: TypeAlias = Callable[[Screening, Any], AuditedAction | None]
+type Need = Callable[[Screening, Any], AuditedAction | None]
 """Gives the action that a decoded request needs as a whole, or None if this request needs nothing."""
-Screen: TypeAlias = Callable[[Screening, Any], Awaitable[Message]]
+type Screen = Callable[[Screening, Any], Awaitable[Message]]
 """Passes the allowed items of a request to the handler, and takes hidden items out of the response."""
 
 
@@ -48,7 +48,7 @@ class EachItem(msgspec.Struct, frozen=True):
     screen: Screen
 
 
-Permission: TypeAlias = OpenToAll | InHandler | WholeRequest | EachItem
+Permission = OpenToAll | InHandler | WholeRequest | EachItem
 
 
 def on_cluster(operation: AclOperation) -> Need:

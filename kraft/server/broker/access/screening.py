@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
@@ -13,8 +13,6 @@ from kafkawire.errors import ErrorCode
 from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext, BrokerContext
 from kraft.server.broker.network.dispatch import MessageHandler, Request
-
-T = TypeVar("T")
 
 _CODES: Final = {
     ResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -109,22 +107,22 @@ class Screening:
             return await self.context.turns.finish(result, self.request.connection)
         return result if isinstance(result, Message) else await result
 
-    async def finish(self, steps: Steps[T]) -> T:
+    async def finish[T](self, steps: Steps[T]) -> T:
         """Take steps in turns with other requests, at the cost of the client's request time."""
         return await self.context.turns.finish(steps, payer=self.request.connection)
 
-    async def split(
+    async def split[T](
         self, items: Iterable[T], check: Callable[[T], Denial | None]
     ) -> tuple[list[T], list[tuple[T, Denial]]]:
         """The allowed items, and the other items with their errors."""
         return await self.finish(_split(items, check))
 
-    async def keep(self, items: Iterable[T], test: Callable[[T], bool]) -> list[T]:
+    async def keep[T](self, items: Iterable[T], test: Callable[[T], bool]) -> list[T]:
         """The items that pass the test, for a read. The read ends if its client leaves."""
         return await self.context.turns.finish(_keep(items, test), self.request.connection)
 
 
-def _split(
+def _split[T](
     items: Iterable[T], check: Callable[[T], Denial | None]
 ) -> Steps[tuple[list[T], list[tuple[T, Denial]]]]:
     allowed, refused = [], []
@@ -138,7 +136,7 @@ def _split(
     return allowed, refused
 
 
-def _keep(items: Iterable[T], test: Callable[[T], bool]) -> Steps[list[T]]:
+def _keep[T](items: Iterable[T], test: Callable[[T], bool]) -> Steps[list[T]]:
     kept = []
     for item in items:
         if test(item):
@@ -147,7 +145,7 @@ def _keep(items: Iterable[T], test: Callable[[T], bool]) -> Steps[list[T]]:
     return kept
 
 
-def refuse_partitions(
+def refuse_partitions[T](
     refused: Iterable[tuple[T, Denial]],
     indexes: Callable[[T], Iterable[int]],
     make_partition: Callable[[int, Denial], Any],

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from kafkawire.aliases import Buffer, TopicIdPartition
@@ -41,8 +41,6 @@ from replication.backups.expiry import upkeep_period_ms
 from replication.backups.names import data_name
 from replication.backups.rounds import is_coordinator
 from replication.partition import LocalReplica
-
-T = TypeVar("T")
 
 MAX_PROBLEMS: Final = 100
 
@@ -178,7 +176,7 @@ class BucketAccess(Part):
             raise BucketError(_NO_BUCKET)
         try:
             return await read_extent(stores, extent)
-        except (DamagedObjectError, MissingObjectError):
+        except DamagedObjectError, MissingObjectError:
             if suspects_bad_object:
                 self.damage.suspect(extent.object_name)
             raise
@@ -209,7 +207,7 @@ class BucketAccess(Part):
         """The verified layers of the producers' state of a remote log, for `merge_layers`."""
         return [bytes(await self.read(layer, topic_id)) for layer in remote.producer_layers]
 
-    async def finish(self, reading: Reading[T], topic_id: bytes | UUID) -> T:
+    async def finish[T](self, reading: Reading[T], topic_id: bytes | UUID) -> T:
         """The result of a reading. Small extents, such as index pages, are cached."""
 
         async def read(extent: Extent) -> Buffer:

@@ -32,7 +32,7 @@ async def gather_problems(
             return ()
         try:
             return list((await peer.call(PROBLEMS, only_delays, timeout=TIMEOUT)).value)
-        except (PeerError, KafkaError):
+        except PeerError, KafkaError:
             return [f"broker {broker_id} does not reply to broker {own_id}"] if image.bucket.url else ()
 
     brokers = sorted({own_id, *(broker.broker_id for broker in image.active_brokers())})

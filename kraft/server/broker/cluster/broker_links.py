@@ -170,7 +170,7 @@ class BrokerLinks(Part):
             await peer.call(PING, None, timeout=PING_TIMEOUT)
         except PeerUnavailable:
             self._lost(broker_id)
-        except (PeerTimeout, KafkaError):
+        except PeerTimeout, KafkaError:
             return  # the broker is slow, or has not seen our registration yet
 
     def unreachable(self) -> Iterator[int]:

@@ -162,7 +162,7 @@ class Isolation(Part):
             return
         try:
             reply = await peer.call(PING, None, timeout=self._timeout * _WAIT_FOR_ANSWERS)
-        except (PeerError, KafkaError):
+        except PeerError, KafkaError:
             return
         self._answered_at[broker_id] = now
         match reply.value:

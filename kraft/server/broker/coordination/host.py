@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from itertools import repeat
-from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, cast
 
 from coordinator.checkpoints import LiveRecords
 from coordinator.decision import (
@@ -33,9 +33,6 @@ from logstore.disk.storage import StorageError, StorageFullError
 from logstore.log import LogAppendInfo, Origin, QueuedAppend
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
-
-S = TypeVar("S", bound=Shard)
-R = TypeVar("R")
 
 OnReply = Callable[[Any], object]
 """Takes a reply or a KafkaError. It has the duties of a `Later`'s receiver."""
@@ -99,7 +96,7 @@ class _UnwrittenBatch(NamedTuple):
     """The producer whose transaction this batch ends, if it is a marker."""
 
 
-def _reply_or(
+def _reply_or[S: Shard, R](
     refused: KafkaError, read: Callable[[S, float, int], R | None], shard: S, now: float, now_ms: int
 ) -> R:
     reply = read(shard, now, now_ms)
@@ -119,7 +116,7 @@ def room_in(partition: LocalReplica) -> int:
     return min(config.max_message_bytes, config.segment_bytes) - BATCH_OVERHEAD
 
 
-class ShardHost(Generic[S]):
+class ShardHost[S: Shard]:
     """Runs `shard`, which mirrors the log of `partition` in leader epoch `epoch`.
 
     `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
@@ -180,7 +177,7 @@ class ShardHost(Generic[S]):
 
     # -- commands ---------------------------------------------------------------------------------
 
-    def submit(
+    def submit[R](
         self,
         decide: Callable[[S, float, int], ShardDecision[R]],
         on_reply: OnReply | None,
@@ -205,7 +202,7 @@ class ShardHost(Generic[S]):
             decision = ShardDecision((), cast("R", error))
         self.apply(decision, on_reply, now_ms)
 
-    def observe(self, read: Callable[[S, float, int], R], on_reply: OnReply) -> None:
+    def observe[R](self, read: Callable[[S, float, int], R], on_reply: OnReply) -> None:
         """See `CoordinatorRuntime.observe`."""
         reply: R | KafkaError
         try:
@@ -218,7 +215,7 @@ class ShardHost(Generic[S]):
         """Whether the shard's whole state is committed, so reads can be answered at once."""
         return self._unloaded is None and not self._records and self.partition.high_watermark >= self._end
 
-    def apply(self, decision: ShardDecision[R], on_reply: OnReply | None, now_ms: int) -> None:
+    def apply[R](self, decision: ShardDecision[R], on_reply: OnReply | None, now_ms: int) -> None:
         """Write a decision, and pass its reply to `on_reply` after the commit."""
         if decision.records:
             try:
@@ -291,7 +288,7 @@ class ShardHost(Generic[S]):
             self._check()
             if (appended := self._append(batch, now_ms)) is None:
                 return False
-        except (KafkaError, StorageFullError):
+        except KafkaError, StorageFullError:
             return False
         except StorageError as failure:
             self.fail(failure)

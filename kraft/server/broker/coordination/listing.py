@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from coordinator.decision import Shard
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 
-S = TypeVar("S", bound=Shard)
-R = TypeVar("R")
 
-
-async def listing(runtime: CoordinatorRuntime[S], read: Callable[[S, float, int], list[R]]) -> list[R]:
+async def listing[S: Shard, R](
+    runtime: CoordinatorRuntime[S], read: Callable[[S, float, int], list[R]]
+) -> list[R]:
     """Concatenate `read(shard, now, now_ms)` over all local shards; see `CoordinatorRuntime.observe`.
 
     Shards that have just moved are listed by their new broker. Raises

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from coordinator.checkpoints import CHECKPOINT_KEY, Checkpoint, LiveRecords, decode_checkpoint
 from coordinator.decision import LogRecord, Shard, TransactionMarker
@@ -17,8 +17,6 @@ from kraft.server.stepping.runner import StepPolicy
 from logstore.steps import LogSteps
 from replication.committed_reader import Batch, Batches, CommittedReader
 from replication.partition import LocalReplica
-
-S = TypeVar("S", bound=Shard)
 
 REPLAYED_BYTES_PER_STEP: Final = 16_384
 """Bytes of a coordinator's log that are replayed."""
@@ -40,7 +38,7 @@ class LoadPolicy(StepPolicy):
         await self.pace.pause()
 
 
-class Replay(Generic[S]):
+class Replay[S: Shard]:
     """A shard that is being loaded, and the live records among those that it has replayed."""
 
     def __init__(self, partition: LocalReplica, make_shard: Callable[[], S]) -> None:

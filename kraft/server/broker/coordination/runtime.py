@@ -22,7 +22,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -71,11 +71,6 @@ __all__ = [
     "as_coordinator",
 ]
 
-S = TypeVar("S", bound=Shard)
-S_contra = TypeVar("S_contra", bound=Shard, contravariant=True)
-C = TypeVar("C")
-R = TypeVar("R")
-
 
 MIN_TICK_INTERVAL: Final = 0.005
 """Minimum seconds between two ticks."""
@@ -111,10 +106,10 @@ class RuntimeContext(msgspec.Struct, frozen=True):
     """Only for a topic in which each record replaces the earlier records of its key."""
 
 
-class ShardObserver(Protocol[S_contra]):
+class ShardObserver[S: Shard](Protocol):
     """Callbacks for work beside the shards, such as sending transaction markers."""
 
-    def loaded(self, index: int, shard: S_contra) -> None:
+    def loaded(self, index: int, shard: S) -> None:
         """This broker coordinates partition `index` from now on; `shard.loaded` was called before."""
 
     def unloaded(self, index: int) -> None:
@@ -149,7 +144,7 @@ class _Loading(msgspec.Struct, frozen=True):
     delay: float = 0.0
 
 
-class CoordinatorRuntime(Generic[S]):
+class CoordinatorRuntime[S: Shard]:
     """The shards of one internal topic. `make_shard(index, leader epoch)` makes an empty shard.
 
     `on_events` logs what decisions did; see `ShardDecision`.
@@ -181,7 +176,7 @@ class CoordinatorRuntime(Generic[S]):
 
     # -- for handlers -----------------------------------------------------------------------------
 
-    def submit(
+    def submit[R](
         self,
         index: int,
         decide: Callable[[S, float, int], ShardDecision[R]],
@@ -202,7 +197,7 @@ class CoordinatorRuntime(Generic[S]):
         self.decide(index, decide, partial(resolve, future), unwritten)
         return future
 
-    def decide(
+    def decide[R](
         self,
         index: int,
         decide: Callable[[S, float, int], ShardDecision[R]],
@@ -220,7 +215,7 @@ class CoordinatorRuntime(Generic[S]):
         elif on_reply is not None:
             on_reply(host)
 
-    def observe(self, index: int, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
+    def observe[R](self, index: int, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
         """Run `read(shard, now, now_ms)` at once. The call may change soft state, but writes nothing.
 
         The result waits until all earlier records are committed. Works even with too few in-sync replicas.
@@ -246,7 +241,7 @@ class CoordinatorRuntime(Generic[S]):
         self._schedule_tick(host)
         return True
 
-    def peek(self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
+    def peek[C, R](self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
         """A cheap `observe` for frequent requests: `read(shard, command, now)`.
 
         Without pending writes, the result is returned directly. Raises KafkaError like `read` and `submit`.

@@ -70,7 +70,7 @@ class Ballast:
         try:
             with contextlib.closing(self._storage.open(self._path)) as file:
                 return file.size()
-        except (FileNotFoundError, StorageError):
+        except FileNotFoundError, StorageError:
             return 0
 
     def give_way(self, kind: Write, size: int) -> bool:

@@ -75,7 +75,7 @@ class ClusterMemory:
             text = self._storage.read_text(f"{path}/{METADATA_CHECKPOINT}") or ""
             (numbers,) = decode_entries(text, 2)
             next_producer_id, leader_epochs_end = map(int, numbers)
-        except (CorruptCheckpointError, ValueError):
+        except CorruptCheckpointError, ValueError:
             return
         self.next_producer_id = max(self.next_producer_id, next_producer_id)
         self.leader_epochs_end = max(self.leader_epochs_end, leader_epochs_end)

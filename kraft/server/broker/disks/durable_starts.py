@@ -74,7 +74,7 @@ class DurableStarts(Part):
             return False
         try:
             return bool((await peer.call(SAVE_STARTS, starts, timeout=CALL_TIMEOUT)).value)
-        except (PeerError, KafkaError):
+        except PeerError, KafkaError:
             return False
 
     async def _answer(self, _link: object, starts: Any) -> CallResult:

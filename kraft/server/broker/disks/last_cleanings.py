@@ -170,7 +170,7 @@ class LastCleanings(Part):
             return False
         try:
             return bool((await peer.call(CLEANED_TO, cleaned, timeout=CALL_TIMEOUT)).value)
-        except (PeerError, KafkaError):
+        except PeerError, KafkaError:
             return False
 
     async def _answer(self, _link: object, cleaned: Any) -> CallResult:

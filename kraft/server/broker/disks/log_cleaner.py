@@ -260,7 +260,7 @@ class LogCleaner(Part):
             # No power loss needs this sync: a cleaning ends at the recovery point, which it only raises.
             await self._sync((partition,))
             await self._compact(partition)
-        except (CleaningAborted, FileNotFoundError):
+        except CleaningAborted, FileNotFoundError:
             self._events.info("log.cleaning_aborted", **_name(partition))
             return False
         except KafkaError as error:

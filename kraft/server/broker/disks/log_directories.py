@@ -20,7 +20,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain, islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
@@ -78,7 +78,6 @@ from logstore.steps import BlockingCall, LogSteps, in_thread, run
 from replication.partition import LocalReplica
 from replication.replicas import NoRoomForLogError, OfflineLogError
 
-_Opened = TypeVar("_Opened", bound=Log | None)
 _Resumed = tuple[str, dict[str, int], bool]
 """A log to resume: its log directory, its checkpoints, and whether it was closed cleanly."""
 
@@ -498,7 +497,7 @@ class LogDirectories:
         with self.states.tolerating():
             try:
                 self._storage.rename(log.directory, f"{renamed}")
-            except (CrossDeviceError, StorageFullError):
+            except CrossDeviceError, StorageFullError:
                 # The files can be removed from a container's image, and without room for a new name.
                 self._storage.remove_directory(log.directory)
                 renamed = None
@@ -651,7 +650,7 @@ def _identity(directory: str, topic_id: UUID) -> bytes:
     return topic_id.bytes + directory.rpartition("-")[2].encode()
 
 
-def _opened(directory: str, opening: BlockingCall[_Opened]) -> LogSteps[_Opened]:
+def _opened[Opened: Log | None](directory: str, opening: BlockingCall[Opened]) -> LogSteps[Opened]:
     """Open a log in a thread. Raises StorageError."""
     try:
         yield opening

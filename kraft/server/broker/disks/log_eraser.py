@@ -135,7 +135,7 @@ class LogEraser(Part):
     async def _try_to_erase(self, replica: LocalReplica) -> None:
         try:
             await self._erase(replica)
-        except (CleaningAborted, FileNotFoundError):
+        except CleaningAborted, FileNotFoundError:
             self._obstacles.pop(replica.key, None)
         except KafkaError:
             self._obstacles[replica.key] = _DAMAGED

@@ -315,7 +315,7 @@ class LogScrubber(Part):
         except KafkaError as reason:  # a source has an unreadable marker
             self._events.warning("log.unrepairable", **name_of(partition), reason=str(reason))
             has_progressed = False
-        except (RepairAborted, FileNotFoundError):
+        except RepairAborted, FileNotFoundError:
             return
         except StorageFullError:
             if partition.log.failed is not None:

@@ -15,7 +15,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kraft.process.clock import Clock
 from kraft.server.broker.disks.change_runner import ChangeRunner
@@ -33,8 +33,6 @@ from logstore.segments.segment_files import FileSync
 from replication.fetches.fetcher import ReplicaFetcher
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
-
-T = TypeVar("T")
 
 LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
@@ -146,7 +144,7 @@ class LogSyncs:
             self._on_failure(error)
             return None
 
-    async def _beside_syncs(self, write: Callable[[DiskWork], T], logs: set[str]) -> T:
+    async def _beside_syncs[T](self, write: Callable[[DiskWork], T], logs: set[str]) -> T:
         """Run work in a thread that may take the report of a failed write in these logs' directories."""
         work = self._stalls.begin(parent_of(next(iter(logs), "")))
         writing = in_disk_thread(partial(write, work), counts_progress=True)

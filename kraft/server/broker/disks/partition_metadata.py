@@ -88,5 +88,5 @@ def read_topic_id(storage: Storage, directory: str) -> UUID | None:
     values = dict(line.partition(": ")[::2] for line in text.splitlines())
     try:
         return UUID(bytes=base64.urlsafe_b64decode(values.get("topic_id", "").strip() + "=="))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return None

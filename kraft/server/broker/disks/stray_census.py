@@ -91,5 +91,5 @@ class StrayCensus:
         try:
             with contextlib.closing(self._storage.open(path)) as file:
                 return file.size()
-        except (FileNotFoundError, StorageError):
+        except FileNotFoundError, StorageError:
             return 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from coordinator.decision import ShardDecision, TransactionMarker
 from coordinator.group.commands import CommitOffsets, Heartbeat, ListedGroup
@@ -24,9 +24,6 @@ from kraft.server.broker.part import Part
 from metadata.configs.share_settings import ShareSettings
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
-
-R = TypeVar("R")
-
 
 _NO_PARTITION: Final = -1
 
@@ -85,7 +82,7 @@ class GroupCoordinator(Part):
         count = self._partition_count()
         return partition_of(group_id, count) if count else _NO_PARTITION
 
-    def submit(
+    def submit[R](
         self, group_id: str, decide: Callable[[GroupShard, float, int], ShardDecision[R]]
     ) -> asyncio.Future[R]:
         """Run a command on the group's shard; see `CoordinatorRuntime.submit`."""
@@ -96,7 +93,7 @@ class GroupCoordinator(Part):
         index = self.partition_of(command.group_id)
         self.runtime.decide(index, lambda shard, now, now_ms: shard.commit(command, now, now_ms), on_reply)
 
-    def observe(self, group_id: str, read: Callable[[GroupShard, float, int], R]) -> asyncio.Future[R]:
+    def observe[R](self, group_id: str, read: Callable[[GroupShard, float, int], R]) -> asyncio.Future[R]:
         """Read from the group's shard; see `CoordinatorRuntime.observe`."""
         return self.runtime.observe(self.partition_of(group_id), read)
 

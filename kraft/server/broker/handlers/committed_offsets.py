@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from coordinator.group.commands import NewOffset
 from kafkawire.errors import ErrorCode
@@ -12,8 +11,6 @@ from kafkawire.protocol.transactions.txn_offset_commit import TxnOffsetCommitReq
 from kafkawire.steps import Steps
 from kraft.server.broker.handlers.topic_names import find_topic, why_unknown
 from metadata.image import TopicImage, TopicsImage
-
-T = TypeVar("T")
 
 
 def existing_offsets(
@@ -46,7 +43,7 @@ def partition_error(topic: TopicImage | None, index: int, *, by_id: bool) -> Err
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic.partition(index) is None else None
 
 
-def response_topics(
+def response_topics[T](
     message: OffsetCommitRequest | TxnOffsetCommitRequest,
     known: TopicsImage,
     codes: Iterable[ErrorCode],

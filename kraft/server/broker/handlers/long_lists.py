@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from coordinator.group.parts import first_part
 from kafkawire.steps import Steps
 from kraft.server.stepping.coroutines import run_in_parents_lane
 from kraft.server.stepping.steps import in_chunks
 from kraft.server.stepping.turns import RequestOrigin
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 AT_ONCE: Final = 20
 """Items that are worked on in one pass of the event loop."""
@@ -24,7 +21,7 @@ OFFSETS_AT_ONCE: Final = 500
 """Offsets that one decision commits or deletes. The record of each offset repeats the group id."""
 
 
-async def process_each(
+async def process_each[T, R](
     items: Sequence[T],
     process: Callable[[T], Awaitable[R]],
     client: RequestOrigin | None = None,
@@ -42,14 +39,14 @@ async def process_each(
     return results
 
 
-async def process_each_id(
+async def process_each_id[R](
     ids: Sequence[str], process: Callable[[str], Awaitable[R]], client: RequestOrigin
 ) -> list[R]:
     """Like `process_each`, but process a repeated id once: each result may take megabytes."""
     return await process_each(list(dict.fromkeys(ids)), process, client)
 
 
-async def process_in_parts(
+async def process_in_parts[T, R](
     items: Sequence[T], size: int, process: Callable[[tuple[T, ...]], Awaitable[Sequence[R]]]
 ) -> list[R]:
     """Process `size` items in each pass of the event loop, until a part raises. An empty list is one part."""
@@ -60,14 +57,14 @@ async def process_in_parts(
     return results
 
 
-def count_in_steps(items: Iterable[T]) -> Steps[Counter[T]]:
+def count_in_steps[T](items: Iterable[T]) -> Steps[Counter[T]]:
     """Count the occurrences of each item."""
     counts: Counter[T] = Counter()
     yield from in_chunks(counts.update, items)
     return counts
 
 
-def split_in_steps(test: Callable[[T], bool], items: Iterable[T]) -> Steps[tuple[list[T], list[T]]]:
+def split_in_steps[T](test: Callable[[T], bool], items: Iterable[T]) -> Steps[tuple[list[T], list[T]]]:
     """The items that fail the test, and the items that pass."""
     split: tuple[list[T], list[T]] = [], []
     for item in items:

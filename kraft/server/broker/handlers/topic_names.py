@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -11,9 +10,6 @@ from kafkawire.steps import Steps
 from kraft.server.stepping.steps import collect
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH, check_name
 from metadata.image import TopicImage, TopicsImage
-
-P = TypeVar("P")
-T = TypeVar("T")
 
 
 def find_topic(topics: TopicsImage, name: str, topic_id: UUID | None, *, by_id: bool) -> TopicImage | None:
@@ -58,7 +54,7 @@ def why_unknown(*, by_id: bool) -> ErrorCode:
     return ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def by_topic(make: Callable[[str, list[P]], T], results: Iterable[tuple[str, P]]) -> Steps[list[T]]:
+def by_topic[P, T](make: Callable[[str, list[P]], T], results: Iterable[tuple[str, P]]) -> Steps[list[T]]:
     """Group (topic, result of a partition) into the topics of a response, which `make` builds."""
     topics: dict[str, list[P]] = {}
     for name, result in results:

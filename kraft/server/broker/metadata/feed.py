@@ -85,7 +85,7 @@ class MetadataFeed(Part):
             return True
         except UnknownRecordError:
             raise  # this release is too old for the cluster, and every controller has the same record
-        except (PeerError, KafkaError):
+        except PeerError, KafkaError:
             pass
         finally:
             self._followed = None

@@ -62,7 +62,7 @@ class _OwnTopic:
     def take(self, offset: int, key: bytes | None, value: bytes | None) -> None:
         try:
             self._apply(*parse_key(key or b""), value)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             self._problem = f"the record at offset {offset} is unknown to this release: upgrade this cluster"
 
     def problem(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -44,7 +44,6 @@ EARLIEST, LATEST = -2, -1
 SMALLEST_FETCH: Final = 4096
 LARGEST_FETCH: Final = 2 * FETCH_BYTES
 _LONGEST_DETAIL: Final = 400
-_T = TypeVar("_T")
 _Topic = ListOffsetsRequest.ListOffsetsTopic
 
 SourcePartition = tuple[str, int]
@@ -90,7 +89,7 @@ def source_errors(subject: str = "the source") -> Iterator[None]:
         ) from error
 
 
-def in_chunks(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
+def in_chunks[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     """Consecutive pieces of at most `size` items."""
     return (items[start : start + size] for start in range(0, len(items), size))
 
@@ -149,7 +148,7 @@ class SourceCluster:
         """
         try:
             yield
-        except (SourceError, StorageError, ViolatedInvariantError):
+        except SourceError, StorageError, ViolatedInvariantError:
             raise
         except Exception as error:  # the root of a request to the source
             self._log_bug(error)

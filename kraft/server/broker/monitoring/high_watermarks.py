@@ -58,7 +58,7 @@ class HighWatermarks(Part):
                 try:
                     reply = await peer.call(OFFSET_RANGES, some, timeout=TIMEOUT)
                     found.update(zip(some, reply.value, strict=True))
-                except (PeerError, KafkaError):
+                except PeerError, KafkaError:
                     break
         return found
 

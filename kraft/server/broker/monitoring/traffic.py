@@ -94,4 +94,6 @@ class BrokerTraffic(dict[TopicRef, TopicTraffic]):
         if delta.deleted_topics:
             self.clear()
             for name in self.by_name.keys() - self._topics().by_name.keys():
-                self.others = TopicTraffic(*map(add, astuple(self.others), astuple(self.by_name.pop(name))))
+                self.others = TopicTraffic(
+                    *map(add, astuple(self.others), astuple(self.by_name.pop(name)), strict=True)
+                )

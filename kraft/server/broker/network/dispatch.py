@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 from msgspec.structs import astuple
@@ -40,8 +40,6 @@ from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
 from logstore.disk.storage import StorageError
 
-T = TypeVar("T")
-
 FREED_IN_STEPS_FROM = 128 * 1024
 """Bytes of a request and its response from which their structs are freed in steps."""
 
@@ -68,8 +66,7 @@ class Request(msgspec.Struct, frozen=True):
         return Client(self.connection.session.principal, self.header.client_id or "")
 
 
-ResponseT = TypeVar("ResponseT", bound=Message)
-Eventually: TypeAlias = ResponseT | Awaitable[ResponseT] | Steps[ResponseT]
+type Eventually[ResponseT: Message] = ResponseT | Awaitable[ResponseT] | Steps[ResponseT]
 """A response, an awaitable of a response, or steps that return a response (see `Turns`).
 
 The awaitable needs no task if it is a `Later`. That is only for a response which grows with its request.
@@ -310,7 +307,7 @@ def admit_long(request: Request, start: Callable[[Request, ResponseSlot, Reserva
     _conclude(connection, lambda: None if reservation.granted.done() else reservation.granted, begin)
 
 
-def continue_in_turns(
+def continue_in_turns[T](
     turns: Turns, connection: ClientConnection, steps: Steps[T], then: Callable[[T], object]
 ) -> None:
     """Take the steps of a frame handler, and pass their result to `then` unless the client has left.
@@ -320,7 +317,7 @@ def continue_in_turns(
     _conclude(connection, lambda: turns.begin(steps, connection), then)
 
 
-def _conclude(
+def _conclude[T](
     connection: ClientConnection, outcome: Callable[[], T | asyncio.Future[T]], then: Callable[[T], object]
 ) -> None:
     try:
@@ -346,7 +343,7 @@ def close_after(connection: ClientConnection, error: BaseException) -> None:
         connection.close()
 
 
-def _one_after_another(first: Steps[None], second: Steps[T]) -> Steps[T]:
+def _one_after_another[T](first: Steps[None], second: Steps[T]) -> Steps[T]:
     yield from first
     return (yield from second)
 

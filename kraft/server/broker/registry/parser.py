@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -30,8 +30,6 @@ from kraft.server.broker.registry.jobs import (
     WrittenValues,
 )
 from kraft.server.broker.registry.outcomes import KeptOutcomes
-
-_R = TypeVar("_R")
 
 JOBS_AT_ONCE: Final = 2
 """More than one, so that one slow schema holds up no other."""
@@ -95,7 +93,7 @@ class Parser:
         async with self._slots:
             return await self._run_job(job)
 
-    async def _run(self, job: Job, expected: type[_R]) -> _R:
+    async def _run[R](self, job: Job, expected: type[R]) -> R:
         run = self._kept.run if _is_repeated_and_costly(job) else self._run_in_slot
         result, problem = msgspec.msgpack.decode(await run(msgspec.msgpack.encode(job)))
         if result == NO_PARSER:

@@ -95,6 +95,6 @@ async def _epoch_of(base: BrokerBase, broker_id: int) -> int | None:
         return None
     try:
         known: int | None = (await peer.call(EPOCH, None, timeout=TIMEOUT)).value
-    except (PeerError, KafkaError):
+    except PeerError, KafkaError:
         return None
     return known

@@ -106,7 +106,7 @@ class SchemaValidation:
         try:
             async with asyncio.timeout(LOOKUP_SECONDS):
                 found = await self._registry.find(schema, scope)
-        except (RegistryError, TimeoutError):
+        except RegistryError, TimeoutError:
             if (topic, rule, tag) in self._last_accepted:
                 return True
             # Every producer retries after this code.

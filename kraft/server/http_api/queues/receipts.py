@@ -63,7 +63,7 @@ def parse_receipt(text: str) -> TaskReceipt:
     """Raises RestError."""
     try:
         return msgspec.msgpack.decode(base64.urlsafe_b64decode(f"{text}=="), type=TaskReceipt)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         raise RestError(422, f"{text[:40]!r} is not a task receipt.") from None
 
 

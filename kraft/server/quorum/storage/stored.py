@@ -153,7 +153,7 @@ class QuorumStore:
         try:
             data = snapshots.read(self._storage, self.directory, snapshot)
             snapshots.decode(data)
-        except (FileNotFoundError, CorruptMetadataSnapshotError):
+        except FileNotFoundError, CorruptMetadataSnapshotError:
             return None
         return data
 

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 MAX_WAITING: Final = 256
 """Derivations that may wait: about a second of work with 4096 iterations."""
@@ -24,7 +22,7 @@ class Derivations:
         self._thread = ThreadPoolExecutor(1, "logins")
         self._waiting = 0
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Do the work, which must release the GIL. Raises TooManyLoginsError."""
         if self._waiting >= MAX_WAITING:
             raise TooManyLoginsError("too many logins are waiting for password verification")

@@ -67,7 +67,7 @@ def parse_key_set(data: bytes) -> list[PublicKey]:
     """The keys for signatures in a JWK set. Other keys are left out. Raises ValueError."""
     try:
         listed = msgspec.json.decode(data, type=_KeySet).keys
-    except (msgspec.MsgspecError, RecursionError, ValueError):
+    except msgspec.MsgspecError, RecursionError, ValueError:
         raise ValueError('not a JWK set, which is JSON like {"keys": […]}') from None
     if len(listed) > MAX_KEYS:
         raise ValueError(f"more than {MAX_KEYS} keys")
@@ -83,7 +83,7 @@ def _public_key(described: dict[str, Any]) -> PublicKey | None:
         key = jwt.PyJWK(
             {name: described[name] for name in _PUBLIC_FIELDS if name in described}, algorithms[0]
         ).key
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+    except jwt.PyJWTError, ValueError, TypeError, KeyError:
         return None
     if kind == "RSA" and key.key_size < MIN_RSA_BITS:
         return None
@@ -126,7 +126,7 @@ def _header(token: str) -> _Header:
         raise ValueError("the token is not a JWT. Let the provider issue access tokens as JWTs")
     try:
         header = msgspec.json.decode(urlsafe_b64decode(token.partition(".")[0] + "=="), type=_Header)
-    except (msgspec.MsgspecError, RecursionError, ValueError):
+    except msgspec.MsgspecError, RecursionError, ValueError:
         raise ValueError("the token's header is malformed") from None
     if header.alg not in _ACCEPTED:
         raise ValueError(f"the token's algorithm {header.alg:.20} is not accepted")
@@ -162,7 +162,7 @@ def _signed_claims(token: str, keys: Sequence[PublicKey]) -> dict[str, Any]:
             return msgspec.json.decode(payload, type=dict[str, Any])
         except jwt.InvalidSignatureError:
             continue
-        except (jwt.PyJWTError, msgspec.MsgspecError, RecursionError, ValueError):
+        except jwt.PyJWTError, msgspec.MsgspecError, RecursionError, ValueError:
             raise ValueError("the token is malformed") from None
     if len(fitting) > MAX_ATTEMPTS:
         raise ValueError(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 
@@ -56,7 +56,7 @@ class LoginRefused(msgspec.Struct, frozen=True):
     """Whether the node cannot decide now. The client then gets no error code, and so tries again."""
 
 
-Outcome: TypeAlias = Challenge | Accepted | LoginRefused
+Outcome = Challenge | Accepted | LoginRefused
 
 
 class Derive(msgspec.Struct, frozen=True):
@@ -76,7 +76,7 @@ class Verify(msgspec.Struct, frozen=True):
         return "Verify(***)"
 
 
-Step: TypeAlias = Outcome | Derive | Verify
+Step = Outcome | Derive | Verify
 
 
 class Mechanism(Protocol):

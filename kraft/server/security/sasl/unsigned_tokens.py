@@ -46,7 +46,7 @@ def _claims_of(token: str) -> dict[str, Any]:
             msgspec.json.decode(urlsafe_b64decode(each + "=="), type=dict[str, Any])
             for each in parts.groups()
         )
-    except (msgspec.MsgspecError, RecursionError, ValueError):
+    except msgspec.MsgspecError, RecursionError, ValueError:
         raise ValueError("the token is malformed") from None
     if header.get("alg") != "none":
         raise ValueError("the token's algorithm is not `none`")

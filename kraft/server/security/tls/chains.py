@@ -55,7 +55,7 @@ def _has_issued(authority: bytes, certificate: bytes) -> bool:
     try:
         issuer = x509.load_der_x509_certificate(authority)
         x509.load_der_x509_certificate(certificate).verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion:
         return False
     return True
 

@@ -156,7 +156,7 @@ def _described(listener: str, store: str, pem: str) -> tuple[CertificateInUse, .
             times = certificate.not_valid_before_utc, certificate.not_valid_after_utc
             hosts = hosts_of(der) if store == "keystore" else frozenset()
             found.append(CertificateInUse(listener, store, subject_of(der), *times, hosts, der))
-        except (ValueError, x509.InvalidVersion):
+        except ValueError, x509.InvalidVersion:
             if store == "keystore":  # OpenSSL has accepted the trust store, and is less strict
                 raise ValueError(problem) from None
     return tuple(found)

@@ -87,6 +87,6 @@ def _call_set_ciphersuites(context: ssl.SSLContext, names: str) -> None:
         import ctypes
 
         function = ctypes.CDLL(getattr(_ssl, "__file__", None)).SSL_CTX_set_ciphersuites
-    except (ImportError, OSError, AttributeError):
+    except ImportError, OSError, AttributeError:
         return
     function(ctypes.c_void_p.from_address(id(context) + object.__basicsize__), names.encode())

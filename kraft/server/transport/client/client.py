@@ -332,7 +332,7 @@ class Peer:
             raise PeerUnavailable(f"node {self._peer_id} is not connected yet") from None
         return now() - began
 
-    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
+    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply]:
         """Yield the peer's items until its handler returns. The first iteration sends the request.
 
         After the received items, raises the handler's KafkaError, or PeerUnavailable if the link is lost. A

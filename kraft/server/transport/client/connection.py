@@ -319,7 +319,7 @@ class PeerConnection:
             future.set_exception(PeerTimeout(text))
             self._give_up(id_)
 
-    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
+    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply]:
         """Yield a stream's items. Closing the generator ends the stream.
 
         Raises PeerUnavailable, KafkaError.

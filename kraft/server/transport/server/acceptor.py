@@ -89,7 +89,7 @@ class Acceptor:
         for _ in range(min(_ACCEPTS_PER_PASS, most // 4) or 1):
             try:
                 connection, address = bound.accept()
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError:
                 loop = asyncio.get_running_loop()

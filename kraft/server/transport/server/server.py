@@ -182,7 +182,7 @@ class NodeServer:
             except ProtocolError as error:
                 self.failures.add(error, request.remote)
                 response = web.Response(status=400, text=str(error))
-            except (ConnectionError, ssl.SSLError):
+            except ConnectionError, ssl.SSLError:
                 # The peer has already disconnected, and aiohttp would log this as a server error.
                 response = web.Response(status=400, text="the connection was lost")
             except web.HTTPException:

@@ -177,7 +177,7 @@ class CopyJournal:
 def _entry(value: bytes | None, offset: int) -> CopyCheckpoint:
     try:
         return msgspec.json.decode(value or b"", type=CopyCheckpoint)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         reason = f"offset {offset} of {JOURNAL_TOPIC} was not written by a copy"
         raise OperationError(
             FailureKind.CONFLICT, reason, "Delete that topic, and copy to new topics."

@@ -44,7 +44,7 @@ class ProtobufMessages:
         try:
             indexes, encoded = split_indexes(body)
             return read_message(self._pool, self._chosen or self._by_indexes[tuple(indexes)], encoded)
-        except (LookupError, KafkaError):
+        except LookupError, KafkaError:
             raise ValueError("the message indexes match no message of the schema") from None
 
     def write(self, document: bytes) -> bytes:

@@ -138,7 +138,7 @@ class LetterSender(DeadLetterReplay):
         if error is not None:
             raise_with_outcome(error, f"{counted(self.sent.total(), 'dead letter')} replayed")
 
-    async def letters(self) -> AsyncGenerator[list[Letter], None]:
+    async def letters(self) -> AsyncGenerator[list[Letter]]:
         """Yield the records within the cursor, whatever the query's filter."""
         ranges = self._ranges
         wider = {each: range(max(0, span.start - _LOOK_BACK), span.stop) for each, span in ranges.items()}

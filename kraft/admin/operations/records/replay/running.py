@@ -67,7 +67,7 @@ async def apply_replay(
 
 async def _chosen_letters(
     target: Target, plan: ReplayPlan, sender: LetterSender
-) -> AsyncGenerator[tuple[Letter, bool], None]:
+) -> AsyncGenerator[tuple[Letter, bool]]:
     """Read the plan's dead letters. Each comes with whether it is sent in spite of a mark."""
     assert plan.letters is not None
     route, matcher = plan.route, RecordMatcher(await RecordDecoder.load(target, plan.query))

@@ -78,7 +78,7 @@ class GroupScan(TopicsScan):
         """Whether the member has had to wait for new records."""
         return self._is_waiting
 
-    async def records(self) -> AsyncGenerator[list[ReadRecord], None]:
+    async def records(self) -> AsyncGenerator[list[ReadRecord]]:
         """Join, yield lists of records, commit and leave. Raises OperationError."""
         query = self.scans[0].decoder.query
         with translated():

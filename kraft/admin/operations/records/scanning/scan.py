@@ -117,7 +117,7 @@ class TopicScan:
             if span
         }
 
-    async def matches(self) -> AsyncGenerator[list[Match], None]:
+    async def matches(self) -> AsyncGenerator[list[Match]]:
         """Yield lists of matches: at least one list, and about two a second. Raises OperationError."""
         query = self._query
         phases = [self._last if query.last and not query.newest_first else self._range]
@@ -146,7 +146,7 @@ class TopicScan:
             )
         )
 
-    async def _range(self) -> AsyncGenerator[list[Match], None]:
+    async def _range(self) -> AsyncGenerator[list[Match]]:
         async with self._reader(self._fetch_size) as reader:
             while True:
                 matches = self._merge.release(min(STEP_RECORDS, self._wanted - self.matched))
@@ -163,7 +163,7 @@ class TopicScan:
                 if len(matches) < STEP_RECORDS:
                     await (self._read_backward if self._query.is_backward else self._read_forward)(reader)
 
-    async def _last(self) -> AsyncGenerator[list[Match], None]:
+    async def _last(self) -> AsyncGenerator[list[Match]]:
         held, size = [], 0
         async with aclosing(self._range()) as steps:
             async for matches in steps:
@@ -177,7 +177,7 @@ class TopicScan:
         while held:
             yield held.pop()
 
-    async def _tail(self) -> AsyncGenerator[list[Match], None]:
+    async def _tail(self) -> AsyncGenerator[list[Match]]:
         query, ends = self._query, self.resolved.ends
         count, checked_at = len(self.resolved.topic.partitions), self._now()
         self.following = True

@@ -30,7 +30,9 @@ class ReadRecord(NamedTuple):
 
 async def decoded(decoder: RecordDecoder, matches: list[Match]) -> list[ReadRecord]:
     """Decode the matches of one topic."""
-    return list(map(ReadRecord, await decoder.decode(matches), (stored for _, stored in matches)))
+    return list(
+        map(ReadRecord, await decoder.decode(matches), (stored for _, stored in matches), strict=True)
+    )
 
 
 class TopicsScan:
@@ -78,7 +80,7 @@ class TopicsScan:
             return self.scans[0].warnings
         return tuple(f"{each.decoder.query.topic}: {note}" for each in self.scans for note in each.warnings)
 
-    async def records(self) -> AsyncGenerator[list[ReadRecord], None]:
+    async def records(self) -> AsyncGenerator[list[ReadRecord]]:
         """Yield lists of records, about two a second even without records. Raises OperationError."""
         series = _of_scan(self.scans[0]) if len(self.scans) == 1 else self._merged()
         async with aclosing(series) as steps:
@@ -89,7 +91,7 @@ class TopicsScan:
                 if self.matched == self._limit:
                     return
 
-    async def _merged(self) -> AsyncGenerator[list[ReadRecord], None]:
+    async def _merged(self) -> AsyncGenerator[list[ReadRecord]]:
         async with AsyncExitStack() as stack:
             unfinished = {
                 each: await stack.enter_async_context(aclosing(_of_scan(each))) for each in self.scans
@@ -111,7 +113,7 @@ class TopicsScan:
                 yield _oldest(list(waiting.values()), needed)
 
 
-async def _of_scan(scan: TopicScan) -> AsyncGenerator[list[ReadRecord], None]:
+async def _of_scan(scan: TopicScan) -> AsyncGenerator[list[ReadRecord]]:
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             yield await decoded(scan.decoder, matches)

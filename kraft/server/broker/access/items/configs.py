@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -27,7 +27,7 @@ from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.controller.commands.config_commands import AlterConfigOp
 from metadata.records import ConfigResourceType
 
-_Alter: TypeAlias = AlterConfigsRequest | IncrementalAlterConfigsRequest
+type _Alter = AlterConfigsRequest | IncrementalAlterConfigsRequest
 
 _IDENTITY: Final = attrgetter("resource_type", "resource_name")
 _OWN_RESOURCE: Final[dict[int, ResourceType]] = {

@@ -6,7 +6,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable
 from itertools import repeat
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -21,7 +21,7 @@ from kafkawire.versions.groups import has_group_error, names_topics_by_id
 from kafkawire.versions.transactions import offset_commit_has_topic_ids
 from kraft.server.broker.access.screening import Denial, Screening, partition_indexes, refuse_partitions
 
-_Commit: TypeAlias = OffsetCommitRequest | TxnOffsetCommitRequest
+type _Commit = OffsetCommitRequest | TxnOffsetCommitRequest
 _AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
 _AskedTopic = _AskedGroup.OffsetFetchRequestTopics
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
@@ -103,7 +103,7 @@ async def offset_fetch(call: Screening, message: OffsetFetchRequest) -> OffsetFe
     return response
 
 
-_RefusedTopics: TypeAlias = dict[str, deque[list[tuple[_AskedTopic, Denial]]]]
+type _RefusedTopics = dict[str, deque[list[tuple[_AskedTopic, Denial]]]]
 """The refused topics by group id. A repeated group has one list for each time."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from operator import attrgetter
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -24,13 +23,12 @@ from kraft.server.broker.access.screening import UNKNOWN_ID, Denial, Screening
 from kraft.server.stepping.steps import collect, in_chunks
 from metadata.controller.topics.topic_names import METADATA_LOG_NAME
 
-T = TypeVar("T")
 _Created = CreateTopicsResponse.CreatableTopicResult
 _Deleted = DeleteTopicsRequest.DeleteTopicState
 _Described = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
 
 
-async def _split_distinct(
+async def _split_distinct[T](
     call: Screening, topics: Sequence[T], key: Callable[[T], Hashable], check: Callable[[T], Denial | None]
 ) -> tuple[list[T], list[tuple[T, Denial]]]:
     """Like `Screening.split`, but refuse a repeated topic once, before its check, as Kafka does."""

@@ -49,7 +49,7 @@ async def check_catalogs(access: BucketAccess, calls: Calls) -> list[BucketDamag
 
 async def scan_objects(
     access: BucketAccess, *, downloaded: range = range(0), suspects: Container[str] = ()
-) -> AsyncGenerator[list[BucketDamage], None]:
+) -> AsyncGenerator[list[BucketDamage]]:
     """Yield the findings of each damaged partition.
 
     `downloaded` counts bytes of records, with all logs back to back. The scan downloads the segments that

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from kafkawire.errors import KafkaError
 from kraft.process.events import Events
@@ -24,8 +24,6 @@ from logstore.steps import BlockingCall
 from logstore.validation import OffsetsOutOfOrder
 from metadata.configs.restore_keys import SKIP_DAMAGED
 from metadata.records import RestoredTopicRecord
-
-_T = TypeVar("_T")
 
 
 class LogBuild:
@@ -142,7 +140,7 @@ class LogBuild:
             raise StorageFullError(volume.path, f"has no room for partition {self._index}")
 
 
-async def _in_thread(work: Callable[[], _T]) -> _T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     await run_blocking(call := BlockingCall[Any](work))
-    result: _T = call.result
+    result: T = call.result
     return result

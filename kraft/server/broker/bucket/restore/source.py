@@ -93,7 +93,7 @@ class RestoreSource:
 
     async def segments(
         self, spans: Sequence[Span], offset: int, *, skips: bool
-    ) -> AsyncGenerator[tuple[Span, Buffer | None], None]:
+    ) -> AsyncGenerator[tuple[Span, Buffer | None]]:
         """The remote segments that end after `offset`, with their bytes. A skipped span may be a page."""
         waiting = deque(spans)
         reads: deque[tuple[Span, asyncio.Task[Buffer | None]]] = deque()

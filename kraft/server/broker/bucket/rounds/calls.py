@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -24,9 +24,6 @@ from metadata.image import MetadataImage
 from replication.backups.moments import Notes
 from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.backups.rounds import Lag
-
-A = TypeVar("A")
-R = TypeVar("R")
 
 TIMEOUT: Final = 10.0
 """Seconds for a call that delays no client."""
@@ -92,7 +89,7 @@ class TryStore(msgspec.Struct, frozen=True):
     object_name: str | None
 
 
-class Call(msgspec.Struct, Generic[A, R], frozen=True):
+class Call[A, R](msgspec.Struct, frozen=True):
     """A method, which `bucket.PEER_CALLS` must list too."""
 
     name: str
@@ -119,7 +116,7 @@ class Calls(Part):
         self._base = base
         self._served: dict[str, tuple[type[Any], Callable[[Any], Awaitable[Any]]]] = {}
 
-    def serve(self, call: Call[A, R], answer: Callable[[A], Awaitable[R]]) -> None:
+    def serve[A, R](self, call: Call[A, R], answer: Callable[[A], Awaitable[R]]) -> None:
         """Answer a call. `answer` may raise KafkaError and BucketError."""
         self._served[call.name] = call.argument, answer
 
@@ -138,7 +135,7 @@ class Calls(Part):
         except BucketError as error:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from None
 
-    async def ask(self, broker_id: int, call: Call[A, R], argument: A, timeout: float = TIMEOUT) -> R:
+    async def ask[A, R](self, broker_id: int, call: Call[A, R], argument: A, timeout: float = TIMEOUT) -> R:
         """One broker's reply."""
         try:
             if broker_id == self._base.identity.node_id:
@@ -148,13 +145,13 @@ class Calls(Part):
             if (peer := self._base.broker_links.peer(broker_id)) is None:
                 raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, "the broker is not registered")
             reply = await peer.call(call.name, msgspec.msgpack.encode(argument), timeout=timeout)
-        except (TimeoutError, PeerTimeout):
+        except TimeoutError, PeerTimeout:
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no reply within {timeout:g} s") from None
         except PeerError:
             raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, "the link is down") from None
         return msgspec.msgpack.decode(reply.value, type=call.reply)
 
-    async def ask_each(
+    async def ask_each[A, R](
         self, call: Call[A, R], arguments: Mapping[int, A], timeout: float = TIMEOUT
     ) -> tuple[dict[int, R], dict[int, str]]:
         """The replies, and the causes of the failures, by broker."""

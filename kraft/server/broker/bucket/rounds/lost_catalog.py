@@ -27,7 +27,7 @@ async def is_lost(access: BucketAccess, catalog: str) -> bool:
     """Whether a catalog is damaged, or missing in a prefix that still has its marker."""
     try:
         await read_catalog(await access.store(), catalog)
-    except (MissingObjectError, DamagedObjectError):
+    except MissingObjectError, DamagedObjectError:
         await access.check_marker()
         await access.check_replaceable(catalog)
         return True

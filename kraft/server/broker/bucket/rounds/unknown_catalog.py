@@ -85,7 +85,7 @@ async def _keep_fork(access: BucketAccess, calls: Calls, own: Catalog | None, ot
 async def _read_unless_lost(access: BucketAccess, name: str) -> Catalog | None:
     try:
         return await read_catalog(await access.store(), name)
-    except (MissingObjectError, DamagedObjectError):
+    except MissingObjectError, DamagedObjectError:
         if not await is_lost(access, name):
             raise
         return None

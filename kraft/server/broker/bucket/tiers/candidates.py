@@ -120,7 +120,7 @@ class Candidates(Part):
     async def _producers(self, replica: LocalReplica, remote: RemoteLog) -> bytes:
         try:
             return merge_layers(await self._access.read_producer_layers(remote, replica.key[0]))
-        except (DamagedObjectError, MissingObjectError):
+        except DamagedObjectError, MissingObjectError:
             if remote.undecided_from is not None:  # its records would pass for committed
                 raise
             return b""

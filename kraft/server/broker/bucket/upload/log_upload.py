@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -39,8 +39,6 @@ from metadata.levels import Level, allows
 from replication.backups.partition_snapshots import PartitionSnapshot
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
-
-T = TypeVar("T")
 
 _DECODED_AT_ONCE: Final = 32 << 10
 """Bytes of a producer snapshot that the event loop decodes."""
@@ -120,7 +118,7 @@ class LogUpload:
         if self._reusable:
             try:
                 return await self._read(segments_from(self._reusable, offset, SPANS_AHEAD))
-            except (DamagedObjectError, MissingObjectError):
+            except DamagedObjectError, MissingObjectError:
                 self._reusable = ()
         return []
 
@@ -169,7 +167,7 @@ class LogUpload:
         compared = min(agreed, trusted_end)
         try:
             checksum = await self._read(checksum_before(previous, compared))
-        except (DamagedObjectError, MissingObjectError):
+        except DamagedObjectError, MissingObjectError:
             if self.damaged_at is None:
                 raise
             checksum = None  # a repair must not need what is missing
@@ -177,7 +175,7 @@ class LogUpload:
         is_foreign = await self._run(self.replica.log.loads.in_steps(compare))
         return kept_end(view, previous, agreed, 0 if is_foreign else trusted_end)
 
-    async def _read(self, reading: Reading[T]) -> T:
+    async def _read[T](self, reading: Reading[T]) -> T:
         return await self._context.access.finish(reading, self.replica.key[0])
 
     async def _producers(self, remote: RemoteLog) -> ProducerStates:
@@ -209,7 +207,7 @@ class LogUpload:
         if not leads_as_at_snapshot(self.replica, self.snapshot):
             raise OvertakenError
 
-    async def _run(self, steps: LogSteps[T]) -> T:
+    async def _run[T](self, steps: LogSteps[T]) -> T:
         with contextlib.closing(guarded(steps, self._check)) as checked:
             return await run_steps(checked, _Paced(self._context.pace))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.call import A, Nothing, PrivateCall, R
+from kafkawire.private.call import Nothing, PrivateCall
 from kafkawire.private.iceberg import (
     DESCRIBE_PURGES,
     DROP_TABLE,
@@ -21,7 +21,7 @@ from logstore.remote.extents import BucketError
 from metadata.image import TopicImage
 
 
-async def answer_iceberg_call(
+async def answer_iceberg_call[A, R](
     context: BrokerContext,
     request: Request,
     call: PrivateCall[A, R],
@@ -60,7 +60,7 @@ async def answer_iceberg_call(
     return data
 
 
-def _allowed_topic(
+def _allowed_topic[A, R](
     context: BrokerContext, request: Request, call: PrivateCall[A, R], name: str
 ) -> TopicImage:
     right = (call.needs, ResourceType.TOPIC, name)

@@ -7,7 +7,7 @@ it has announced, so the request's listeners must only be present. Each response
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Final, TypeVar
+from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.add_raft_voter import AddRaftVoterRequest, AddRaftVoterResponse
@@ -20,8 +20,6 @@ from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.network.dispatch import Request
 from metadata.calls import ADD_VOTER, REMOVE_VOTER, UNREGISTER_CONTROLLER, VoterChange
 from metadata.serde import to_wire
-
-R = TypeVar("R", AddRaftVoterResponse, RemoveRaftVoterResponse, UnregisterControllerResponse)
 
 TIMEOUT: Final = 20.0
 """Seconds that a change may take at most. Java's client gives up on a response after 30."""
@@ -81,7 +79,9 @@ class RaftVoterHandlers:
         return any((each.node_id, each.directory_id) == wanted for each in quorum.voters)
 
 
-async def _response(make: type[R], work: Awaitable[object]) -> R:
+async def _response[R: (AddRaftVoterResponse, RemoveRaftVoterResponse, UnregisterControllerResponse)](
+    make: type[R], work: Awaitable[object]
+) -> R:
     try:
         await work
     except KafkaError as error:

@@ -131,7 +131,7 @@ class FetchResults:
 
     def tailed_partition(self) -> tuple[TopicRef, int] | None:
         """The lowest partition with records, if the results have all records that the client may read."""
-        if not self.size or any(map(self._leaves_records, self.wanted, self.results)):
+        if not self.size or any(map(self._leaves_records, self.wanted, self.results, strict=False)):
             return None
         return min([result[:2] for result in self.results if result.records.size])
 

@@ -6,7 +6,7 @@ import asyncio
 import codecs
 import re
 from collections.abc import Iterable, MutableMapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -23,8 +23,6 @@ from kafkawire.steps import Steps
 from kraft.server.broker.registry.parser import Parser
 from kraft.server.broker.registry.rest.rights import Rights
 from kraft.server.broker.registry.visit import Visit
-
-_T = TypeVar("_T")
 
 MAX_LIST_BYTES: Final = 12 << 20
 _FORMATS: Final = {"PROTOBUF": "serialized", "AVRO": "resolved"}
@@ -76,7 +74,7 @@ class Call(msgspec.Struct):
         """Whether a parameter is `true`, in any case."""
         return self.text(name).lower() == "true"
 
-    def decoded(self, shape: type[_T], code: Code) -> _T:
+    def decoded[T](self, shape: type[T], code: Code) -> T:
         """The body. `code` refuses JSON of another shape."""
         try:
             return msgspec.json.decode(self.body.removeprefix(codecs.BOM_UTF8), type=shape, strict=False)

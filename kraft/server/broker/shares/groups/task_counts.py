@@ -146,7 +146,7 @@ class TaskCounter:
             elif (peer := self._context.peer(leader)) is not None:
                 try:
                     reply = await peer.call(TASKS, list(map(tuple, some)), timeout=TIMEOUT)
-                except (PeerError, KafkaError):
+                except PeerError, KafkaError:
                     break
                 answers += msgspec.convert(reply.value, list[PartitionTasks])
             else:

@@ -198,7 +198,7 @@ class SharePartitionDriver:
             return enough
         try:
             found = log.read_at_hand(offset, enough, end)
-        except (KafkaError, StorageError):
+        except KafkaError, StorageError:
             return enough  # the acquisition reports the failure
         return enough if found.next_offset < end else found.size
 

@@ -36,6 +36,6 @@ def _read_timestamp(reader: CommittedReader, offset: int) -> int:
                 has_first = not (header.log_append_time or header.has_delete_horizon)
                 return header.base_timestamp if has_first else header.max_timestamp
             offset = header.next_offset
-    except (KafkaError, StorageError):
+    except KafkaError, StorageError:
         pass  # the next fetch reports the failure
     return NO_TIMESTAMP

@@ -241,7 +241,7 @@ class StoredBatches:
             section = b"".join(
                 [records.between(first - batch.first, end - batch.first) for first, end in ranges]
             )
-        except (KafkaError, StorageError):
+        except KafkaError, StorageError:
             batch.is_damaged = True
             return batch.data
         plain = header._replace(attributes=header.attributes & ~COMPRESSION_MASK)
