@@ -21,7 +21,8 @@ WORK_SECONDS = 3.0
 class ForgettingJudge:
     """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket.
 
-    The bound's wait for a new coordinator is granted only from `healed_at` on, the end of the faults.
+    The bound's wait for a new coordinator is granted only from `healed_at` on, the end of the faults and
+    of their late effects.
     """
 
     def __init__(self, healed_at: float) -> None:

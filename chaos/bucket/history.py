@@ -304,7 +304,7 @@ class BucketHistory:
         self._world.start(auditor := LastAuditor(own))
         self._await(lambda: () if auditor.done else (f"a consumer is stuck at {auditor.positions}",))
         wanted = (
-            ForgettingJudge(self._healed_at).unforgotten,
+            ForgettingJudge(max(self._healed_at, self._world.stores.last_late_effect_at)).unforgotten,
             verdicts.unsettled,
             verdicts.unrestored,
             verdicts.unsaved,

@@ -69,6 +69,8 @@ class Stores:
         self.capacity: int | None = None
         """The bytes that each prefix takes, if they are limited."""
         self.bytes_in_flight = 0
+        self.last_late_effect_at = 0.0
+        """When the last change takes effect that a fault has delayed. That may be after the fault's end."""
         self.met = Counter[str]()
         """The requests that have met each kind of trouble."""
         self.writers: dict[str, set[int]] = {}
@@ -212,7 +214,10 @@ class _NodeStore:
         stores, latency = self._stores, self._latency(troubles)
         stores.writers.setdefault(self.url, set()).add(self._node_id)
         delay = stores.rng.uniform(*LATE) if Trouble.LATE in troubles else 0.0
-        stores.simulator.call_at(stores.simulator.now + latency + delay, effect)
+        effect_at = stores.simulator.now + latency + delay
+        if delay:
+            stores.last_late_effect_at = max(stores.last_late_effect_at, effect_at)
+        stores.simulator.call_at(effect_at, effect)
         await self._reply((*troubles, Trouble.LOSES_REPLIES) if delay else troubles, latency)
 
     async def _reply(self, troubles: Sequence[Trouble], after: float = 0.0) -> None:
