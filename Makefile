@@ -1,4 +1,4 @@
-# Everything runs from a virtual environment that this file builds: git, make and Python >= 3.11 suffice.
+# Everything runs from a virtual environment that this file builds: git, make and Python >= 3.14 suffice.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help generate tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
-	test-alone test-lowest test-pythons test-bytecode test-celery test-containers compiled test-compiled \
+	test-alone test-lowest test-celery test-containers compiled test-compiled \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
 	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests \
 	mutation
@@ -143,13 +143,12 @@ test-without-lint: $(VENV)/.compiled-test
 test-rest: $(WITH)test bytecode
 	$(PYTEST) --target=test-rest -n $(BUSY_WORKERS) --dist=loadfile $(ARGS)
 
-# Renews that list by measuring both targets, which needs Python 3.12 or newer.
-select-tests:
-	$(MAKE) .venv-newest/.installed-test $(NEWEST)
+# Renews that list by measuring both targets.
+select-tests: $(WITH)test
 	rm -rf build/test-selection
-	HYPOTHESIS_PROFILE=quick .venv-newest/bin/python -m pytest -q -p no:randomly -p tests.selection.measuring \
+	HYPOTHESIS_PROFILE=quick $(BIN)/python -m pytest -q -p no:randomly -p tests.selection.measuring \
 		--target=test --target=test-rest -n auto --dist=loadfile
-	.venv-newest/bin/python -m tests.selection.choosing
+	$(BIN)/python -m tests.selection.choosing
 
 test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
@@ -193,7 +192,7 @@ mutation: $(WITH)test $(VENV)/mutmut bytecode
 test-tools: lint-console $(WITH)kerberos bytecode
 	$(PYTEST) --target=test-tools -n auto $(ARGS)
 
-# Tests against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
+# Tests against Apache Kafka and a schema registry. Both need Java 25, and Maven fetches them to ~/.cache/kraft-node.
 KAFKA := 4
 BESIDE_APACHE = $(BIN)/python -m tests.sdk.servers --release $(KAFKA)
 
@@ -226,7 +225,8 @@ LIBRARY_TESTS := $(addprefix tests/, \
 	takeover/test_zookeeper_session.py \
 	$(addprefix security/,tls sasl/test_oauth.py) joining/test_certificate_keeper.py schemas \
 	$(addprefix admin/,frame as_code records/test_decoding.py top console) \
-	$(addprefix sdk/,schemas celery telemetry reading/test_arrow.py sending/test_value_types.py) \
+	$(addprefix sdk/,schemas celery django/test_backend.py django/test_worker.py telemetry) \
+	$(addprefix sdk/,reading/test_arrow.py sending/test_value_types.py) \
 	$(addprefix bucket/store/,test_cloud.py test_secrets.py) \
 	$(addprefix iceberg/,test_columns_of_records.py test_fast_decoders.py test_upkeep.py) \
 	$(addprefix iceberg/,test_cdc.py test_hard_columns.py test_json_oracle.py test_query_warnings.py test_sql_command.py) \
@@ -239,24 +239,12 @@ test-lowest:
 		--target=test --target=test-rest --target=test-full --ignore=tests/sdk/celery/test_chords.py \
 		$(or $(ARGS),$(LIBRARY_TESTS))
 
-# The code that reads bytecode or steers the garbage collector, on each Python that pyproject.toml names.
+# The tests on the newest Python that pyproject.toml names, in an environment of its own.
 PYTHONS := $(shell sed -n 's/.*"Programming Language :: Python :: \(3\.[0-9]*\)".*/\1/p' pyproject.toml)
-NEWEST_PYTHON := $(lastword $(PYTHONS))
-
-test-pythons:
-	set -e; for version in $(PYTHONS); do \
-		python=$$(.ci/find-python $$version); \
-		$(MAKE) test-bytecode PYTHON=$$python VENV=$(VENV)/pythons/$$version; \
-	done
-
-# `test-full` on the newest Python, which also gets the newest Django, in an environment of its own.
-NEWEST = PYTHON=$$(.ci/find-python $(NEWEST_PYTHON)) VENV=.venv-newest
+NEWEST = PYTHON=$$(.ci/find-python $(lastword $(PYTHONS))) VENV=.venv-newest
 
 test-newest:
-	$(MAKE) test-full $(NEWEST)
-
-test-bytecode: $(WITH)pytest
-	$(PYTEST) tests/sdk/reading/test_unwinding.py tests/kraft/test_long_lived.py
+	$(MAKE) --keep-going test-without-lint test-rest test-full $(NEWEST)
 
 # The compiled wheel, in an environment of its own. It is built again when a source has changed.
 COMPILED := $(abspath $(VENV))/compiled

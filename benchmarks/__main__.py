@@ -73,7 +73,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--beside-kafka",
         action="store_true",
-        help="only the comparison with Apache Kafka; needs Java 17 and Maven",
+        help="only the comparison with Apache Kafka; needs Java 25 and Maven",
     )
     parser.add_argument(
         "--load",

@@ -53,7 +53,7 @@ def main() -> None:
     """Run the measurement that the command line chooses."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.large_start", description=__doc__)
     parser.add_argument("--partitions", type=int, default=40_000, help="a multiple of 100")
-    parser.add_argument("--kafka", action="store_true", help="start Apache Kafka; needs Java 17 and Maven")
+    parser.add_argument("--kafka", action="store_true", help="start Apache Kafka; needs Java 25 and Maven")
     parser.add_argument("--kill", action="store_true", help="stop the nodes with SIGKILL instead of SIGTERM")
     chosen = parser.parse_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed node has cached bytecode

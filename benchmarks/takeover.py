@@ -1,7 +1,7 @@
 """Times the takeover of a directory that Apache Kafka has just written: `python -m benchmarks.takeover`.
 
 The time runs from the node's start until every partition has acknowledged a record behind Kafka's last one.
-Needs Java 17 and Maven.
+Needs Java 25 and Maven.
 """
 
 from __future__ import annotations

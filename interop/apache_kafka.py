@@ -1,6 +1,6 @@
 """The reference broker: one Apache Kafka node on loopback, from the jars on Maven Central.
 
-`python -m interop.apache_kafka` runs the node until Ctrl-C. It needs Java 17 and Maven.
+`python -m interop.apache_kafka` runs the node until Ctrl-C. It needs Java 25 and Maven.
 """
 
 from __future__ import annotations

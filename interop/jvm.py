@@ -32,7 +32,7 @@ def fetch(pom: Path, jars: Path, goal: str = "copy-dependencies") -> Path:
     """Return the folder `jars` with the dependencies of `pom`, fetched if needed. Raises Unavailable."""
     for program in ("java", "mvn"):
         if shutil.which(program) is None:
-            raise Unavailable(f"{pom.stem}: {program} is not installed. Install Java 17 and Maven.")
+            raise Unavailable(f"{pom.stem}: {program} is not installed. Install Java 25 and Maven.")
     wanted = hashlib.sha256(pom.read_bytes()).hexdigest()
     stamp = jars / _STAMP
     jars.parent.mkdir(parents=True, exist_ok=True)

@@ -24,7 +24,7 @@ jobs:
           fetch-depth: 0 # the pages of results may be of earlier releases
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13" # runs cibuildwheel, which brings the other Pythons
+          python-version-file: .python-version # runs cibuildwheel, which brings the other Pythons
       - run: python .ci/release.py
       - run: sudo .ci/install-packages krb5-config krb5kdc kadmin.local && python .ci/install_check.py dist
         if: matrix.os == 'ubuntu-latest'

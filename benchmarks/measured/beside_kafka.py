@@ -1,7 +1,7 @@
 """kraft-node and Apache Kafka in turns, with default settings: start, memory, failover and loads.
 
 One node of each product runs, and then three. benchmarks/README.md describes the loads. Apache Kafka needs
-Java 17 and Maven.
+Java 25 and Maven.
 """
 
 from __future__ import annotations

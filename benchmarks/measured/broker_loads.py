@@ -1,6 +1,6 @@
 """The brokers' CPU, rate and p99 under common loads: the default install beside a warm Apache Kafka.
 
-benchmarks/README.md describes the loads. Apache Kafka needs Java 17 and Maven.
+benchmarks/README.md describes the loads. Apache Kafka needs Java 25 and Maven.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A steady producer's latency beside a bulk producer that writes more than the kernel lets be dirty.
 
-One node of kraft-node runs, and then one of Apache Kafka, which needs Java 17 and Maven.
+One node of kraft-node runs, and then one of Apache Kafka, which needs Java 25 and Maven.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A producer's latency beside a reader of records that are not cached: with Apache Kafka, and on a slow disk.
 
-benchmarks/README.md describes the loads. Apache Kafka needs Java 17 and Maven; the slow disk needs FUSE.
+benchmarks/README.md describes the loads. Apache Kafka needs Java 25 and Maven; the slow disk needs FUSE.
 """
 
 from __future__ import annotations

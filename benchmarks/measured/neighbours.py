@@ -1,6 +1,6 @@
 """A modest client, the victim, alone and beside neighbours that wait or saturate, and beside a frozen disk.
 
-benchmarks/README.md describes the trials. Each has new nodes. Apache Kafka needs Java 17 and Maven.
+benchmarks/README.md describes the trials. Each has new nodes. Apache Kafka needs Java 25 and Maven.
 """
 
 from __future__ import annotations

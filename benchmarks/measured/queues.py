@@ -1,7 +1,7 @@
 """The rate and the latency of the SDK's queue workers, and share groups in turns with Apache Kafka.
 
 The SDK's workers use three nodes and three replicas. The comparison uses one node of each product, and
-confluent-kafka's ShareConsumer on both. Apache Kafka needs Java 17 and Maven; without them, the comparison is
+confluent-kafka's ShareConsumer on both. Apache Kafka needs Java 25 and Maven; without them, the comparison is
 left out.
 """
 

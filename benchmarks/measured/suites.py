@@ -1,6 +1,6 @@
 """Fifty small tests in each of seven clients, under `kraft-node dev` and on Apache Kafka, with the start.
 
-`benchmarks.suites` describes the tests. Each run has a new cluster. Needs Java 17, Maven, Go and Node.js.
+`benchmarks.suites` describes the tests. Each run has a new cluster. Needs Java 25, Maven, Go and Node.js.
 """
 
 from __future__ import annotations

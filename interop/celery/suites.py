@@ -57,7 +57,6 @@ class Runner:
         self._root = folder / package
         with tarfile.open(sources / f"{package}.tar.gz") as archive:
             tests = [each for each in archive if each.name.startswith(f"{package}/t/")]
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
             archive.extractall(folder, tests)
         shutil.copy(_HERE / "pytest.ini", self._root)
         if suite.name == "kombu":

@@ -206,7 +206,7 @@ class ClusterClient:
             task.cancel()
         try:
             await asyncio.gather(*tasks, return_exceptions=True)
-            # Since Python 3.12, a gather of finished tasks returns before their callbacks have run.
+            # A gather of finished tasks returns before their callbacks have run.
             if self._pool.opening:
                 await asyncio.sleep(0)
         finally:

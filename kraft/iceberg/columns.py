@@ -108,7 +108,6 @@ class Columns:
         self.last_id = last_id
         self.has_records = False
         """Whether any record lies before those that are being placed."""
-        # No copy by `pa.schema(schema)`: in pyarrow 18 it drops the ids of a map's keys.
         self.schema = schema or pa.schema([self._own_column(*each) for each in OWN_COLUMNS.items()])
         self.origins = msgspec.json.decode((properties or {}).get(_ORIGINS, "{}"), type=dict[int, Origin])
         for path, columns in _structs((), pa.struct(self.of_values())):

@@ -16,7 +16,6 @@ from aiohttp import StreamReader, web
 from aiohttp.http import HttpProcessingError
 from aiohttp.typedefs import Handler
 
-from kraft.process.aborting import abort
 from kraft.process.line_budget import LineBudget
 from kraft.process.lost_transport import LOST_TRANSPORT
 
@@ -70,7 +69,7 @@ class HttpPort:
             transports = [each.transport for each in self._runner.server.connections]
             await self._runner.cleanup()
             for transport in filter(None, transports):
-                abort(transport)  # a caller that does not read would keep its connection
+                transport.abort()  # a caller that does not read would keep its connection
 
 
 def trust(request: web.Request) -> None:
@@ -237,7 +236,7 @@ class _Connection(web.RequestHandler):
     def drop(self) -> None:
         self._is_dropped = True
         self.leave_strangers()
-        abort(self._socket)
+        self._socket.abort()
 
 
 class _ServerLog(logging.LoggerAdapter):  # type: ignore[type-arg]

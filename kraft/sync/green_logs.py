@@ -60,6 +60,6 @@ def _divert(self: logging.Logger, record: logging.LogRecord) -> Any:
 
 
 def _write(logger: logging.Logger, record: logging.LogRecord) -> None:
-    """The rest of `Logger.handle`. Since Python 3.12, a filter may return another record."""
+    """The rest of `Logger.handle`. A filter may return another record."""
     if verdict := logger.filter(record):
         logger.callHandlers(verdict if isinstance(verdict, logging.LogRecord) else record)

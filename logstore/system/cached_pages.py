@@ -14,7 +14,7 @@ from logstore.system.libc import c_function
 
 _mincore = c_function("mincore", keeps_gil=True)
 _syscall = c_function("syscall", keeps_gil=True)
-yield_core = c_function("sched_yield")  # `os.sched_yield` of Python 3.11 would keep the GIL
+yield_core = c_function("sched_yield")
 
 CAN_PROBE: Final = _mincore is not None
 """Whether the system tells which pages are cached. Without that, nothing else in this module may be used."""

@@ -27,9 +27,7 @@ SAMPLES = sorted(Path(__file__).parent.glob("format-*.tar.xz"))
 @pytest.fixture(autouse=True, params=SAMPLES, ids=lambda path: path.name.removesuffix(".tar.xz"))
 def unpacked_sample(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     with tarfile.open(request.param) as packed:
-        # missing in some Python 3.11 releases, expected since 3.12
-        packed.extraction_filter = lambda member, _: member
-        packed.extractall(tmp_path)
+        packed.extractall(tmp_path, filter="fully_trusted")
 
 
 def test_a_sample_has_every_codec_and_kind_of_file(tmp_path: Path) -> None:

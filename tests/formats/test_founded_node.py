@@ -22,8 +22,7 @@ from tests.formats.test_versions import HERE, WRITERS
 
 def unpack(number: int, directory: Path) -> None:
     with tarfile.open(HERE / f"format-{number}.tar.xz") as packed:
-        packed.extraction_filter = lambda member, _: member
-        packed.extractall(directory)
+        packed.extractall(directory, filter="fully_trusted")
 
 
 @pytest.mark.cluster

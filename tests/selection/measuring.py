@@ -1,6 +1,6 @@
 """A pytest plugin that records the CPU time of each test module, and the product's lines that it executes.
 
-It needs Python 3.12, whose `sys.monitoring` can report a line only once for each module. Coverage.py's
+It uses `sys.monitoring`, which can report a line only once for each module. Coverage.py's
 contexts need a tracer instead, which would multiply the CPU times that are being measured. The lines that
 child processes execute are not seen.
 """

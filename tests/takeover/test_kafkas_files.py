@@ -42,8 +42,7 @@ def as_a_node_writes_it(text: str) -> str:
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.name.removesuffix(".tar.xz"))
 def test_the_directories_of_every_release_are_a_nodes(sample: Path, tmp_path: Path) -> None:
     with tarfile.open(sample) as packed:
-        packed.extraction_filter = lambda member, _: member
-        packed.extractall(tmp_path)
+        packed.extractall(tmp_path, filter="fully_trusted")
     directories = [each.parent for each in tmp_path.rglob("meta.properties")]
     assert len(directories) >= 3
     assert {owner_of(str(each)) for each in directories} == {Owner.NODE}

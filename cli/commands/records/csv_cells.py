@@ -1,7 +1,6 @@
 """Splits the lines of a CSV file (RFC 4180) into cells.
 
-The module `csv` does not fit here. It pulls its lines, and cannot wait for a pipe. Before Python 3.12, it
-also reads an empty cell and `""` alike.
+The module `csv` does not fit here. It pulls its lines, and cannot wait for a pipe.
 """
 
 from __future__ import annotations

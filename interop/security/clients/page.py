@@ -36,7 +36,7 @@ _COMMANDS = """\
     python -m interop.security.clients kcat franz-go    # some clients
     python -m interop.security.clients --kafka kcat     # against Apache Kafka, with the same properties
 
-The clients need Java 17, Maven, Go, Node and kcat. `keytool` makes Java's stores. The other clients read PEM
+The clients need Java 25, Maven, Go, Node and kcat. `keytool` makes Java's stores. The other clients read PEM
 files. `make test-full` runs the Python clients.
 """
 

@@ -39,7 +39,7 @@ _INTRODUCTION = """\
 <!-- Written by `python -m interop.security.matrix`. Do not edit. -->
 
 {summary}
-    python -m interop.security.matrix              # runs both servers; needs Java 17 and Maven
+    python -m interop.security.matrix              # runs both servers; needs Java 25 and Maven
     python -m interop.security.matrix --recorded   # takes Kafka's answers from the recording
 
 The comparison covers the error codes at every level of a response, the entries that are left out, the

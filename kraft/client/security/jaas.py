@@ -12,12 +12,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
-# The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
 _TOKEN: Final = re.compile(
     r"""(?P<blank>[\x00-\x20]++|\\[ \t]|//[^\r\n]*+|/\*.*?\*/)
     |(?P<quoted>"(?:[^"\\\r\n]|\\.)*+"|'(?:[^'\\\r\n]|\\.)*+')
     |(?P<mark>[={};])
-    |(?P<word>(?>[^\x00-\x20={};"'/\\]|/(?![/*])|\\(?![ \t]))++)""",
+    |(?P<word>(?:[^\x00-\x20={};"'/\\]|/(?![/*])|\\(?![ \t]))++)""",
     re.DOTALL | re.VERBOSE,
 )
 _BARE_VALUE: Final = re.compile(r"""(?!/\*)(?P<word>[^\x00-\x20;"']++)""")

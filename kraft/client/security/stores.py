@@ -15,9 +15,8 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate, Name
 
 _JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
-# The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
 _PEM_BLOCK: Final = re.compile(
-    r"(-----BEGIN [A-Z0-9 ]+-----)((?>(?!-----).)*+)(-----END [A-Z0-9 ]+-----)", re.DOTALL
+    r"(-----BEGIN [A-Z0-9 ]+-----)((?:(?!-----).)*+)(-----END [A-Z0-9 ]+-----)", re.DOTALL
 )
 
 

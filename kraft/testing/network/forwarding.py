@@ -91,7 +91,7 @@ class End(asyncio.Protocol):
         self._eof_sent = False
         self.is_open = False
         self.early: list[bytes] = []
-        """Data received before the other end connected: Python 3.11.2 reads once even when paused."""
+        """Data received before the other end connected: some event loops read once even when paused."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Called by the event loop; nothing is read before `set_reading`."""

@@ -21,7 +21,6 @@ from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateRespon
 from kafkawire.protocol.security.sasl_handshake import SaslHandshakeResponse
 from kafkawire.protocol.topics.create_topics import CreateTopicsResponse
 from kraft.launch.local_cluster import ClusterPlan
-from kraft.process.aborting import abort
 from tests.forked_nodes import forked_cluster
 from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
@@ -95,7 +94,7 @@ class Service:
 
     async def _serve(self, requests, client, node_port):
         with ExitStack() as stack, suppress(OSError, EOFError):
-            stack.callback(abort, client.transport)
+            stack.callback(client.transport.abort)
             responses, node = await asyncio.open_connection("127.0.0.1", node_port)
             sasl_messages = []
             with closing(node):

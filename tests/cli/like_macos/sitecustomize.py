@@ -57,12 +57,11 @@ def refuse_forks_and_proc(event: str, arguments: tuple[object, ...]) -> None:
 for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
-os.process_cpu_count = os.cpu_count  # as Python 3.13 defines it without sched_getaffinity
+os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
 ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 sys.addaudithook(refuse_forks_and_proc)
 sys.modules["uvloop"] = None  # its Linux build uses epoll
-sys.modules.pop("selectors", None)  # before Python 3.14, `socket` has imported it while there was epoll
 # These parts of the standard library would look for modules that only a build for macOS has.
 sysconfig.get_config_vars()
 for name in ("shutil", "urllib.request", "uuid"):

@@ -3,7 +3,7 @@
 # Usage, as root: RIG=FOLDER box.sh up | is-up | run [NAME=VALUE...] COMMAND... | down
 set -eu
 SRV=$RIG/srv
-CLEAN=(env -i PATH=/usr/sbin:/usr/bin:/srv/k8s/bin:/srv/helm/bin:/srv/java/bin:/srv/rig HOME=/root LANG=C.UTF-8
+CLEAN=(env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/srv/k8s/bin:/srv/helm/bin:/srv/java/bin:/srv/rig HOME=/root LANG=C.UTF-8
     KUBECONFIG=/srv/kube/config DOCKER_HOST=unix:///run/own-podman.sock DOCKER_BUILDKIT=0
     PODMAN_IGNORE_CGROUPSV1_WARNING=1 PYTHONPATH=/srv/py TESTCONTAINERS_RYUK_DISABLED=true
     TESTCONTAINERS_HOST_OVERRIDE=127.0.0.1 TESTCONTAINERS_CONNECTION_MODE=docker_host)

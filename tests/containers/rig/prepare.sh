@@ -5,12 +5,13 @@ set -euo pipefail
 ROOT=$RIG/root SRV=$RIG/srv
 export DEBIAN_FRONTEND=noninteractive
 mkdir -p "$SRV"
+PYTHON_VERSION=$(grep -oP '^ARG BASE=.*python:\K[0-9.]+' deploy/Containerfile)
 IMAGE_PACKAGES=$(grep -oP 'apt-get install .*recommends \K[a-z0-9 -]+' deploy/Containerfile | xargs -n1 | sort -u)
 
 apt() { chroot "$ROOT" apt-get -y -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"; }
 
 # Debian with podman and containerd. Debian with only Python stands in for the image's base.
-# Like the official base, the stand-in has Python 3.13, and neither a compiler nor bytecode.
+# Like the official base, the stand-in has a Python that is not Debian's, and neither a compiler nor bytecode.
 install_system() {
     .ci/install-packages debootstrap
     rm -rf "$ROOT"
@@ -18,18 +19,19 @@ install_system() {
     cp /etc/hosts /etc/resolv.conf "$ROOT/etc/"
     printf '#!/bin/sh\nexit 101\n' >"$ROOT/usr/sbin/policy-rc.d"
     chmod +x "$ROOT/usr/sbin/policy-rc.d"
-    apt install python3 python3-venv python3-dev netbase
+    apt install netbase ca-certificates tzdata
     apt clean
+    .ci/python-into "$ROOT" "$PYTHON_VERSION"
     # A build has no network, so apt finds the image's packages in its cache.
     apt install --download-only $IMAGE_PACKAGES
     tar -C "$ROOT" --exclude='./dev/*' --exclude=./usr/share/doc --exclude=__pycache__ \
         --exclude=./usr/share/locale --exclude='*/libpython3*.a' --exclude=./etc/hosts --exclude=./etc/resolv.conf \
         -cf "$SRV/base.tar" .
     apt install podman runc netavark aardvark-dns catatonit containerd containernetworking-plugins iptables \
-        nftables iproute2 openssl curl procps python3-yaml
+        nftables iproute2 openssl curl procps
     apt clean
     chown -hR 1000000:1000000 "$ROOT" "$SRV/base.tar"
-    echo "$IMAGE_PACKAGES" >"$RIG/installed"
+    echo "$PYTHON_VERSION $IMAGE_PACKAGES" >"$RIG/installed"
 }
 
 # install_programs FOLDER PROGRAM PACKAGE...: the packages of conda-forge, unless the folder has the program.
@@ -43,7 +45,7 @@ install_programs() {
 # The wheels that a build of the image installs, and the clients of the tests.
 install_wheels() {
     local python
-    python=$(.ci/find-python 3.13)
+    python=$(.ci/find-python "$PYTHON_VERSION")
     "$python" - >"$RIG/needs" <<'END'
 import pathlib, re, tomllib
 project = tomllib.loads(pathlib.Path("pyproject.toml").read_text())["project"]
@@ -65,10 +67,10 @@ END
             confluent-kafka testcontainers packaging
 }
 
-cmp -s - "$RIG/installed" <<<"$IMAGE_PACKAGES" || install_system
+cmp -s - "$RIG/installed" <<<"$PYTHON_VERSION $IMAGE_PACKAGES" || install_system
 install_programs k8s kubelet kubernetes-{server,node,client}=1.34 etcd docker-compose
 install_programs helm helm kubernetes-helm
-install_programs java java openjdk=17
+install_programs java java openjdk=25
 install_wheels
 
 # The files of the checkout that git does not ignore, and the rig's own scripts.

@@ -13,7 +13,8 @@ from pathlib import Path
 from tests.deploy.systemd_machine.guest import MARK
 
 CHECKOUT = Path(__file__).parents[3]
-PACKAGES = "systemd,systemd-sysv,udev,dbus,linux-image-cloud-amd64,python3,python3-venv"
+PACKAGES = "systemd,systemd-sysv,udev,dbus,linux-image-cloud-amd64"
+PYTHON = "{}.{}".format(*sys.version_info)
 BOOT_TIMEOUT = 600
 RECORDS_BEFORE_POWER_CUT = 2000
 TRIAL_UNIT = """\
@@ -38,10 +39,11 @@ def install(root: Path) -> None:
     """Follow the manual's steps. The host's pip installs the wheels, since the machine has no network."""
     if not (root / "vmlinuz").is_symlink():
         run("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", root)
-        run("chroot", root, "python3", "-m", "venv", "--without-pip", "/opt/kraft")
+        run(CHECKOUT / ".ci/python-into", root, PYTHON)
+        run("chroot", root, "/usr/local/bin/python3", "-m", "venv", "--without-pip", "/opt/kraft")
         user = ("--system", "--home-dir", "/var/lib/kraft", "--shell", "/usr/sbin/nologin", "kraft")
         run("chroot", root, "useradd", *user)
-    packages = root / "opt/kraft/lib/python3.11/site-packages"
+    packages = root / f"opt/kraft/lib/python{PYTHON}/site-packages"
     shutil.rmtree(packages)
     pip = (sys.executable, "-m", "pip", "install", "--constraint", CHECKOUT / "requirements.lock")
     run(*pip, "--no-compile", "--target", packages, f"{CHECKOUT}[uvloop]")

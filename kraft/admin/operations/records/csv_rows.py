@@ -51,7 +51,7 @@ def _nullable(value: DecodedValue) -> str:
 def _cell(text: str) -> str:
     """Neutralise formulas. In many locales, spreadsheets begin a cell after a semicolon and any quotes."""
     inert = "".join(map(spreadsheet_cell, re.split('(;"*)', printable(text))))
-    # Before Python 3.12, the module `csv` writes None and an empty text alike.
+    # The module `csv` tells None from an empty text only if it quotes every text.
     return '"' + inert.replace('"', '""') + '"' if not inert or "," in inert or '"' in inert else inert
 
 

@@ -15,8 +15,7 @@ MAX_MESSAGE: Final = 8192
 _NAME: Final = rb"(?:[^\x00=,]|=2C|=3D)++"
 _NONCE: Final = rb"[\x21-\x2b\x2d-\x7e]++"
 _BASE64: Final = rb"(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
-# The repeated group is atomic, because Python 3.11.2 (Debian 12) keeps a part of a failed repetition.
-_EXTENSIONS: Final = rb"(?>,[A-Za-z]++=[^\x00,]++)*+"
+_EXTENSIONS: Final = rb"(?:,[A-Za-z]++=[^\x00,]++)*+"
 # With `y`, a client says that it could bind the channel if the server could.
 _HEADER: Final = re.compile(rb"[ny],(?:a=(%s))?," % _NAME)
 _FIRST: Final = re.compile(rb"n=(%s),r=(%s)(%s)" % (_NAME, _NONCE, _EXTENSIONS))

@@ -11,7 +11,6 @@ import aiohttp
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection as TcpConnection
 
-from kraft.process.aborting import abort
 from kraft.server.transport.security import LinkTls
 
 
@@ -64,6 +63,6 @@ class AbortableConnector(aiohttp.TCPConnector):
     def abort(self) -> None:
         """Abort every connection, discarding unsent data."""
         for transport in self._open:
-            abort(transport)
+            transport.abort()
         self._open.clear()
         self.latest = None
