@@ -65,7 +65,7 @@ def _tokens() -> dict[str, bytes]:
     return {
         "jwks.json": json.dumps({"keys": [{**public, "kid": "1", "use": "sig", "alg": "ES256"}]}).encode(),
         **{
-            f"{name}.jwt": jwt.encode(claims, key, "ES256", {"kid": "1"}).encode()
+            f"{name}.jwt": jwt.encode(claims, jwt.Key.load(key, "ES256"), "ES256", {"kid": "1"}).encode()
             for name, key in ((CLIENT, ours), (STRANGER, other))
         },
     }

@@ -62,7 +62,7 @@ class SecuredCluster(NamedTuple):
     def token(self, user: str, audience: str = "kafka") -> str:
         now = int(time.time())
         claims = {"iss": ISSUER, "aud": audience, "sub": user, "iat": now, "exp": now + 3600}
-        return jwt.encode(claims, self.signing_key, "ES256", {"kid": "one"})
+        return jwt.encode(claims, jwt.Key.load(self.signing_key, "ES256"), "ES256", {"kid": "one"})
 
     def console_url(self, role: str) -> str:
         (node,) = (each for each in self.nodes.plan.nodes if each.roles == role)

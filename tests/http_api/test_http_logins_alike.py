@@ -38,10 +38,9 @@ async def test_only_a_client_listeners_oauth_token_is_a_login(start: Start, tmp_
         settings[f"{prefix}.expected.audience"] = listener
     node, nobody = await start(ACLS | settings)
     now = node.clock.wall_ms() // 1000
+    key = jwt.Key.load(NODE.key, "ES256")
     tokens = (
-        jwt.encode(
-            {"sub": name, "iss": "issuer", "aud": aud, "iat": now, "exp": now + 600}, NODE.key, "ES256"
-        )
+        jwt.encode({"sub": name, "iss": "issuer", "aud": aud, "iat": now, "exp": now + 600}, key, "ES256")
         for name, aud in (("ann", "login"), ("bob", "login"), ("ann", "node"))
     )
     ann, bob, watcher = (replace(nobody, headers={"Authorization": f"Bearer {each}"}) for each in tokens)

@@ -31,6 +31,7 @@ from tests.waiting import until
 VALID = Validity.days(30)
 AUTHORITY = make_authority("ours", VALID)
 NODE = issue_node(AUTHORITY, "node", ["127.0.0.1"], VALID)
+SIGNING_KEY = jwt.Key.load(NODE.key, "ES256")
 STORES = {
     "ssl.keystore.key": NODE.key_pem,
     "ssl.keystore.certificate.chain": NODE.certificate_pem,
@@ -144,7 +145,7 @@ async def test_a_token_is_a_login_until_it_expires(start: Start, tmp_path: Path)
 
     def bearer(user: str, audience: str = "kafka") -> str:
         claims = {"sub": user, "iss": "issuer", "aud": audience, "iat": now, "exp": now + 600}
-        return f"Bearer {jwt.encode(claims, NODE.key, 'ES256', {'kid': 'k'})}"
+        return f"Bearer {jwt.encode(claims, SIGNING_KEY, 'ES256', {'kid': 'k'})}"
 
     token = bearer("ann")
     await becomes(200, node, token)
@@ -218,7 +219,11 @@ async def test_a_listener_that_needs_a_certificate_lends_no_login_without_one(
     node = await start(STORES | own)
     now = node.clock.wall_ms() // 1000
     claims = {"sub": "bob", "iss": "issuer", "aud": "kafka", "iat": now, "exp": now + 600}
-    for header in (basic("ann", "a"), basic("eve", "e"), f"Bearer {jwt.encode(claims, NODE.key, 'ES256')}"):
+    for header in (
+        basic("ann", "a"),
+        basic("eve", "e"),
+        f"Bearer {jwt.encode(claims, SIGNING_KEY, 'ES256')}",
+    ):
         assert [await get(node, header, tls=caller(tmp_path, name)) for name in ("x", None)] == [200, 401]
 
 

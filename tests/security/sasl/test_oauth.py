@@ -49,7 +49,9 @@ def key_set(*names: str) -> bytes:
 def token(key: str = "old", kid: str | None = "", now: int = NOW, **changes: Any) -> str:
     claims = {"iss": "me", "aud": "kafka", "sub": "ann", "iat": now, "exp": now + 600, **changes}
     payload = json.dumps({name: value for name, value in claims.items() if value is not None}).encode()
-    return jwt.api_jws.encode(payload, KEYS[key], "ES256", {} if kid is None else {"kid": kid or key})
+    return jwt.api_jws.encode(
+        payload, jwt.Key.load(KEYS[key], "ES256"), "ES256", {} if kid is None else {"kid": kid or key}
+    )
 
 
 def fresh(key: str = "old", **changes: Any) -> str:
@@ -125,7 +127,12 @@ def test_a_token_may_name_its_key_by_a_thumbprint(field: str, *, has_certificate
 
     def verdict(header: dict[str, str]) -> LoginIdentity | LoginRefused:
         payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
-        return verify(jwt.api_jws.encode(payload, KEYS["old"], "ES256", header), keys, CONFIG, NOW * 1000)
+        return verify(
+            jwt.api_jws.encode(payload, jwt.Key.load(KEYS["old"], "ES256"), "ES256", header),
+            keys,
+            CONFIG,
+            NOW * 1000,
+        )
 
     assert verdict({field: thumbprint}).principal == "User:ann"
     assert verdict({field: "newer"}).reason == "the provider has no key newer"
@@ -137,7 +144,7 @@ def test_a_thumbprint_of_another_kind_does_not_rule_out_a_key(of_key: str, of_to
     (own,) = json.loads(key_set("old"))["keys"]
     keys = parse_key_set(json.dumps({"keys": [own | {of_key: "one"}]}).encode())
     payload = jwt.api_jws.decode(token(), options={"verify_signature": False})
-    signed = jwt.api_jws.encode(payload, KEYS["old"], "ES256", {of_token: "other"})
+    signed = jwt.api_jws.encode(payload, jwt.Key.load(KEYS["old"], "ES256"), "ES256", {of_token: "other"})
     assert verify(signed, keys, CONFIG, NOW * 1000) == LoginIdentity("User:ann", (NOW + 600) * 1000)
 
 

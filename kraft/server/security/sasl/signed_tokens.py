@@ -158,7 +158,7 @@ def _signed_claims(token: str, keys: Sequence[PublicKey]) -> dict[str, Any]:
         raise ValueError(f"the token's algorithm {header.alg} is not that of its key")
     for each in fitting[:MAX_ATTEMPTS]:
         try:
-            payload = jwt.api_jws.decode(token, each.key, algorithms=[header.alg])
+            payload = jwt.api_jws.decode(token, jwt.Key.load(each.key, header.alg), algorithms=[header.alg])
             return msgspec.json.decode(payload, type=dict[str, Any])
         except jwt.InvalidSignatureError:
             continue
