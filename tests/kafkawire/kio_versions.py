@@ -2,14 +2,8 @@
 
 from kafkawire.apis import Api, ApiKey
 
-NEWER_THAN_KIO = {
-    (ApiKey.API_VERSIONS, 5),
-    (ApiKey.TXN_OFFSET_COMMIT, 6),
-    (ApiKey.DESCRIBE_LOG_DIRS, 5),
-    (ApiKey.DELETE_GROUPS, 3),
-    (ApiKey.UNREGISTER_CONTROLLER, 0),
-}
-"""Versions after Kafka 4.2. `test_messages.py` spells out their bytes."""
+NEWER_THAN_KIO: set[tuple[ApiKey, int]] = set()
+"""Versions after Kafka 4.4. `test_messages.py` spells out their bytes."""
 
 
 def versions_in_kio(api: Api) -> list[int]:

@@ -44,11 +44,6 @@ def test_accepts_both_ends_and_nothing_beyond() -> None:
 
 def test_error_codes_are_those_of_kafka() -> None:
     theirs = [(code.value, code.name.upper(), code.retriable) for code in kio_errors.ErrorCode]
-    theirs += [  # of Kafka 4.4, which kio lacks
-        (134, "GROUP_DELETION_FAILED", False),
-        (135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", False),
-        (136, "CONTROLLER_ID_NOT_REGISTERED", False),
-    ]
     assert [(code.value, code.name, code.retriable) for code in ErrorCode] == theirs
 
 

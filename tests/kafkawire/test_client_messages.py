@@ -44,6 +44,10 @@ OWN_TYPES = (
 )
 
 
+NOT_SENT = {(ApiKey.TXN_OFFSET_COMMIT, 6)}
+"""The client names the topics of a transaction's offsets, and this version has only ids."""
+
+
 def versions(*keys: ApiKey) -> Any:
     return pytest.mark.parametrize(
         ("key", "version"),
@@ -51,7 +55,7 @@ def versions(*keys: ApiKey) -> Any:
             pytest.param(key, version, id=f"{key.name}-{version}")
             for key in keys
             for version in versions_in_kio(APIS[key])
-            if version >= 1
+            if version >= 1 and (key, version) not in NOT_SENT
         ],
     )
 
@@ -141,7 +145,7 @@ def as_message(key: ApiKey, version: int, request: Any) -> Any:
         group_id=request.group_id,
         producer_id=request.producer_id,
         producer_epoch=request.producer_epoch,
-        generation_id=request.generation if version >= 3 else -1,
+        generation_id_or_member_epoch=request.generation if version >= 3 else -1,
         member_id=request.member_id if version >= 3 else "",
         group_instance_id=request.instance_id if version >= 3 else None,
         topics=[

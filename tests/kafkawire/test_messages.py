@@ -292,7 +292,7 @@ def test_one_api_imports_one_declaration() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_requests_that_are_newer_than_kio() -> None:
+def test_the_bytes_of_the_newest_requests() -> None:
     versions = messages.decode_request(ApiKey.API_VERSIONS, 5, b"\x02a\x021\x03id\x00\x00\x00\x07\x00")
     assert (versions.client_software_version, versions.cluster_id, versions.node_id) == ("1", "id", 7)
     partitions = b"\x02" + struct.pack(">iqi", 4, 99, -1) + b"\x00\x00"
@@ -302,7 +302,7 @@ def test_requests_that_are_newer_than_kio() -> None:
     assert (topic.topic_id, topic.partitions[0].committed_offset) == (uuid.UUID(int=5), 99)
 
 
-def test_responses_that_are_newer_than_kio() -> None:
+def test_the_bytes_of_the_newest_responses() -> None:
     def round_trip(key: ApiKey, version: int, body: bytes) -> Any:
         payload = bytes(9) + body  # correlation id, header tags and throttle time
         response = messages.decode_response(key, version, payload)

@@ -37,7 +37,7 @@ from tests.waiting import until
 
 pytestmark = [
     pytest.mark.skipif(not IS_COMPILED, reason="uncompiled kernels run as bytecode"),
-    pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="each Python has other bytecodes"),
+    pytest.mark.skipif(sys.version_info[:2] != (3, 14), reason="each Python has other bytecodes"),
     needs_source_of(produce),
 ]
 
@@ -241,7 +241,7 @@ BUDGETS = {
     "a small record": (records_of(100), Work(106, 3100)),
     "a record with one reader": (readers(1), Work(270, 7750)),
     "a record with ten readers": (readers(10), Work(750, 21_300)),
-    "a commit of ten offsets": (commits, Work(178, 5200)),
+    "a commit of ten offsets": (commits, Work(178, 4820)),
     "a transaction of two records": (transactions, Work(1080, 25_900)),
 }
 """About a twentieth above the counts."""

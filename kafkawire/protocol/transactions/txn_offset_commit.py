@@ -24,7 +24,7 @@ class TxnOffsetCommitRequest(Message):
     group_id: str = ""
     producer_id: Int64 = 0
     producer_epoch: Int16 = 0
-    generation_id: Annotated[Int32, Since(3)] = -1
+    generation_id_or_member_epoch: Annotated[Int32, Since(3)] = -1
     member_id: Annotated[str, Since(3)] = ""
     group_instance_id: Annotated[str | None, Since(3)] = None
     topics: list[TxnOffsetCommitRequestTopic] = []

@@ -116,6 +116,7 @@ FIXED: Final = {
 ADVICE: Final = {
     r"(key|value)_(de)?serializer": "Give the topic its types: topic(name, key=…, value=…)",
     r"(error|stats|throttle)_cb|on_(delivery|commit)": "Calls return their results and raise their errors",
+    r"metrics_collector": "The client reports its metrics to OpenTelemetry. See docs/sdk/telemetry.md",
     r"interceptor_classes": "Java's classes cannot run here. Remove the setting",
     r"partitioner(_class|_ignore_keys)?": (
         "Keys are hashed as in Java, by murmur2. "

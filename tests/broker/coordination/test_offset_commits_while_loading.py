@@ -55,7 +55,7 @@ async def test_only_versions_that_know_the_loading_error_get_it(version: int) ->
         group_id="g",
         producer_id=1,
         producer_epoch=0,
-        generation_id=-1,
+        generation_id_or_member_epoch=-1,
         member_id="",
         group_instance_id=None,
         topics=[topic(name="t", topic_id=UUID(int=1), partitions=[part])],

@@ -200,12 +200,23 @@ async def test_the_fields_of_a_subclass_do_not_vanish(small, form: str) -> None:
     [
         (make_dataclass("A", [("a", time)]), time(3, tzinfo=UTC)),
         (make_dataclass("A", [("a", float)]), 2**60 + 1),
-        (make_dataclass("A", [("a", float | int, 0.5)]), 2**60 + 1),
+        (make_dataclass("A", [("a", float | str, 0.5)]), 2**60 + 1),
     ],
 )
 async def test_a_value_that_avro_would_alter_is_refused(small, kind, value) -> None:
     with pytest.raises(ValueError, match=r"another value - at `\$\.a`"):
         await written(kraft.SchemaRegistry(small.url).avro(kind), kind(value))
+
+
+async def test_a_large_integer_in_a_union_with_double_is_kept_or_refused(small) -> None:
+    """Which branch fastavro takes depends on its version."""
+    kind = make_dataclass("A", [("a", float | int, 0.5)])
+    serializer = kraft.SchemaRegistry(small.url).avro(kind)
+    try:
+        outcome = (await read(serializer, await written(serializer, kind(2**60 + 1)))).a
+    except ValueError as error:
+        outcome = str(error)
+    assert outcome == 2**60 + 1 or "another value - at `$.a`" in outcome
 
 
 async def test_a_protobuf_message_is_not_read_as_another_type_of_its_file(registry) -> None:

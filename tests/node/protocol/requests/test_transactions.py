@@ -278,7 +278,9 @@ def commit_offset(
         ApiKey.TXN_OFFSET_COMMIT,
         version,
         group_id=group,
-        **client.identity(**{"generation_id": -1, "member_id": "", "group_instance_id": None, **changes}),
+        **client.identity(
+            **{"generation_id_or_member_epoch": -1, "member_id": "", "group_instance_id": None, **changes}
+        ),
         topics=[
             {
                 "topic_id" if isinstance(topic, UUID) else "name": topic,
@@ -361,7 +363,7 @@ def test_offsets_of_a_fenced_producer_or_a_stranger_are_refused(
     assert commit_offset(client, group, topic, **stale) == ErrorCode.INVALID_PRODUCER_EPOCH
     assert add_offsets(client, group, **stale) == ErrorCode.PRODUCER_FENCED
     assert add_offsets(client, group, version=1, **stale) == ErrorCode.INVALID_PRODUCER_EPOCH
-    stranger = {"member_id": "nobody", "generation_id": 1}
+    stranger = {"member_id": "nobody", "generation_id_or_member_epoch": 1}
     assert commit_offset(client, group, topic, **stranger) == ErrorCode.ILLEGAL_GENERATION
     assert add_offsets(client, "") == ErrorCode.INVALID_GROUP_ID
     assert commit_offset(client, group, "no-such-topic") == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -758,7 +760,11 @@ def test_offsets_are_committed_by_topic_id(new_client: NewClient, topic: str) ->
     group, topic_id = f"copying-{next(_numbers)}", UUID(bytes=new_client.wire.topic_id(topic))
     eventually(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
     commit = partial(commit_offset, new_client, group, version=6)
-    eventually(lambda: commit(topic_id, member_id="m", generation_id=1) == ErrorCode.GROUP_ID_NOT_FOUND)
+    eventually(
+        lambda: (
+            commit(topic_id, member_id="m", generation_id_or_member_epoch=1) == ErrorCode.GROUP_ID_NOT_FOUND
+        )
+    )
     assert commit(UUID(int=1)) == ErrorCode.UNKNOWN_TOPIC_ID
     assert commit(topic_id, partition=9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert commit(topic_id) == ErrorCode.NONE

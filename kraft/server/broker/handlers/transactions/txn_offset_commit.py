@@ -73,7 +73,7 @@ class TxnOffsetCommitHandler:
         command = CommitOffsets(
             message.group_id,
             offsets,
-            message.generation_id,
+            message.generation_id_or_member_epoch,
             message.member_id,
             message.group_instance_id,
             producer=producer,
