@@ -63,7 +63,7 @@ kernels: $(RUNTIME)
 	@$(BIN)/python hatch_build.py
 
 $(WITH)%: $(RUNTIME) | kernels
-	$(INSTALL) --no-compile --no-build-isolation --group $*
+	$(INSTALL) --no-compile --group $*
 	touch $@
 
 # gssapi comes as source, and needs krb5-config and Cython. Tests need no optimised build, which takes longer.

@@ -104,9 +104,6 @@ async def test_a_reference_to_a_deleted_version(deletion: str) -> None:
                 await reading
 
 
-@pytest.mark.skipif(
-    "serialize_by_alias" not in pydantic.ConfigDict.__annotations__, reason="needs pydantic 2.11"
-)
 @pytest.mark.parametrize("form", ["avro", "json_schema"])
 async def test_a_schema_has_the_names_that_its_model_asks_for(registry, form: str) -> None:
     def model(**config) -> type:

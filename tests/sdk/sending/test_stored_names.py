@@ -10,10 +10,6 @@ from pydantic.alias_generators import to_camel
 
 from kraft.sdk.json_types import json_functions
 
-pytestmark = pytest.mark.skipif(
-    "serialize_by_alias" not in ConfigDict.__annotations__, reason="needs pydantic 2.11"
-)
-
 
 class Camel(BaseModel):
     model_config = ConfigDict(
