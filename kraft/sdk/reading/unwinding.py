@@ -25,7 +25,8 @@ _FILLERS: Final = frozenset({"CACHE", "EXTENDED_ARG", "NOP"})
 
 def begins_loop(frame: FrameType) -> bool:
     """Whether the frame is asking for the iterator of its `for` statement."""
-    return _at(frame.f_code, frame.f_lasti) in _LOOP_HEADS
+    code, position = frame.f_code, frame.f_lasti
+    return _at(code, position) in _LOOP_HEADS and not _is_in_comprehension(code, position)
 
 
 class WatchedLoop:
@@ -59,6 +60,18 @@ def is_in_finally(error: BaseException) -> bool:
         return False
     frame = error.__traceback__.tb_frame  # a traceback begins at the frame that its exception has reached
     return _is_finally(frame.f_code, frame.f_lasti)
+
+
+@lru_cache(256)
+def _is_in_comprehension(code: CodeType, position: int) -> bool:
+    """Whether a loop belongs to a comprehension, whose loops have the same instructions as a statement.
+
+    After an exception, a comprehension drops its values and restores the variables that it has hidden. That
+    cleanup block begins with SWAP, which no block of a statement does.
+    """
+    bytecode: Any = dis.Bytecode(code)
+    blocks = (each.target for each in bytecode.exception_entries if each.start <= position < each.end)
+    return any(_at(code, block)[0] == "SWAP" for block in blocks)
 
 
 @lru_cache(256)

@@ -146,6 +146,8 @@ async def test_only_a_finally_clause_is_taken_for_one(clauses: str, inside: str,
 
 
 @pytest.mark.parametrize("loop", ["for", "async for"])
-async def test_a_comprehension_is_no_plain_loop(loop: str) -> None:
+@pytest.mark.parametrize("outer", ["", "for _ in 'a'"])
+@pytest.mark.parametrize("form", ["[{}[x] %s]", "{ {}[x] %s}", "{x: {}[x] %s}"])
+async def test_a_comprehension_is_no_plain_loop(form: str, outer: str, loop: str) -> None:
     """A job would commit the records whose values the comprehension has dropped."""
-    assert await results_of(f"[{{}}[x] {loop} x in items]") == []
+    assert await results_of(form % f"{outer} {loop} x in items") == []
