@@ -214,10 +214,10 @@ async def test_a_block_may_state_its_size(small) -> None:
 @pytest.mark.parametrize(
     ("schema", "value", "expected"),
     [
-        ([DAY, MICROS], MOMENT, REFUSED),
+        ([DAY, "string"], MOMENT, REFUSED),
         (logical("long", "time-micros"), time(3, tzinfo=UTC), REFUSED),
         (logical("long", "local-timestamp-micros"), MOMENT, REFUSED),
-        (["double", "long"], LARGE, REFUSED),
+        (["double", "string"], LARGE, REFUSED),
         ("float", 1e300, REFUSED),
         ("float", 0.1, 0.10000000149011612),
         (MILLIS, MOMENT.replace(microsecond=678901), MOMENT),
@@ -233,3 +233,14 @@ async def test_an_own_schema_may_round_and_must_not_alter(small, schema, value, 
             await written(serializer, {"a": value})
     else:
         assert await read(serializer, await written(serializer, {"a": value})) == {"a": expected}
+
+
+@pytest.mark.parametrize(("schema", "value"), [([DAY, MICROS], MOMENT), (["double", "long"], LARGE)])
+async def test_a_value_for_a_later_branch_is_kept_or_refused(small, schema, value) -> None:
+    """Older versions of fastavro take the first branch, which would alter the value."""
+    serializer = kraft.SchemaRegistry(small.url).avro(dict, schema=record(a=schema))
+    try:
+        outcome = await read(serializer, await written(serializer, {"a": value}))
+    except ValueError as error:
+        outcome = str(error)
+    assert outcome == {"a": value} or "another value" in outcome
