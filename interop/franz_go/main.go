@@ -39,8 +39,7 @@ func main() {
 }
 
 func errorName(err error) string {
-	var code *kerr.Error
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		return code.Message
 	}
 	// The library has no error type for a request that ApiVersions lacks, only this text.

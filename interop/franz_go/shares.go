@@ -269,7 +269,7 @@ func shareReadCommitted(ctx context.Context, q queue) error {
 
 func shareDeadLetter(ctx context.Context, tb *testbed) error {
 	dead := "dlq." + tb.name("dead")
-	enabled := map[string]*string{"errors.deadletterqueue.group.enable": kadm.StringPtr("true")}
+	enabled := map[string]*string{"errors.deadletterqueue.group.enable": new("true")}
 	if _, err := tb.admin.CreateTopic(ctx, 1, int16(tb.replication), enabled, dead); err != nil {
 		return err
 	}

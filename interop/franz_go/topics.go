@@ -26,7 +26,7 @@ func walkTopics(tb *testbed, report reporter) {
 	report.step("create_topic_bad_replication", t.createOther(tb.name("many"), 10, nil))
 	report.step("create_topic_bad_name", t.createOther(tb.name("a/b"), tb.replication, nil))
 	report.step("create_topic_bad_config", t.createOther(
-		tb.name("bad"), tb.replication, map[string]*string{"retention.ms": kadm.StringPtr("abc")}))
+		tb.name("bad"), tb.replication, map[string]*string{"retention.ms": new("abc")}))
 	report.step("create_partitions", t.createPartitions)
 	report.step("create_partitions_fewer", func(ctx context.Context) (string, error) { return "", t.setPartitions(ctx, 2) })
 	report.step("describe_cluster", t.describeCluster)
@@ -60,7 +60,7 @@ func (t *topics) createOther(name string, replication int, configs map[string]*s
 }
 
 func (t *topics) create(ctx context.Context) (string, error) {
-	configs := map[string]*string{"max.message.bytes": kadm.StringPtr("123456")}
+	configs := map[string]*string{"max.message.bytes": new("123456")}
 	made, err := t.admin.CreateTopic(ctx, 3, -1, configs, t.own)
 	if err != nil {
 		return "", err
@@ -183,7 +183,7 @@ func (t *topics) describeConfigs(ctx context.Context) (string, error) {
 }
 
 func (t *topics) alter(ctx context.Context, how kadm.IncrementalOp, key, value string) error {
-	change := kadm.AlterConfig{Op: how, Name: key, Value: kadm.StringPtr(value)}
+	change := kadm.AlterConfig{Op: how, Name: key, Value: new(value)}
 	done, err := t.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{change}, t.own)
 	if err != nil {
 		return err

@@ -43,8 +43,7 @@ func main() {
 }
 
 func errorName(err error) string {
-	var code kafka.Error
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[kafka.Error](err); ok {
 		return names[code]
 	}
 	return ""

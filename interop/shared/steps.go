@@ -93,8 +93,7 @@ func (r reporter) step(name string, run func(context.Context) (string, error)) {
 }
 
 func (r reporter) outcome(err error) string {
-	var lacks unsupported
-	if errors.As(err, &lacks) {
+	if _, ok := errors.AsType[unsupported](err); ok {
 		return "unsupported"
 	}
 	if name := r.errorName(err); name != "" {
