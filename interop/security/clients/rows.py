@@ -72,6 +72,6 @@ ROWS = (
     Row("franz-go", "franz-go", ["./franz-go"], "franz-go"),
     Row("kafka-go", "kafka-go", ["./kafka-go"], "kafka-go"),
     Row("kafkajs", "kafkajs", ["node", "secure.mjs"], "kafkajs"),
-    Row("platformatic", "@platformatic/kafka", ["node_modules/node/bin/node", "secure.mjs"], "platformatic"),
+    Row("platformatic", "@platformatic/kafka", ["node", "secure.mjs"], "platformatic"),
     Row("kraft", "kraft (this SDK)", _python("security.clients.sdk")),
 )
