@@ -8,6 +8,7 @@
   <packaging>pom</packaging>
 
   <properties>
+    <!-- The newest Flink that the connector supports. -->
     <flink.version>2.2.1</flink.version>
   </properties>
 
@@ -39,7 +40,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <configuration>
           <outputDirectory>${jars}</outputDirectory>
           <includeScope>runtime</includeScope>
