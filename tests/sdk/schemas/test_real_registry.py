@@ -137,7 +137,7 @@ async def test_avro_agrees_with_java(registry, registry_url: str, name: str) -> 
     value = Everything([ORDER], weights={"a": 0.5}, parent=Everything([]))
     ours = await written(registry.avro(Everything), value)
     program = str(Path(__file__).with_name("AvroEcho.java"))
-    arguments = (registry_url.replace("ccompat/v6", "registry/v2"), name, ours.hex())
+    arguments = (registry_url.replace("ccompat/v7", "registry/v2"), name, ours.hex())
     command = java(
         await fetched("java-serializers"),
         program,

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apicurio's serializers for Java's Kafka client. -->
+<!-- Apicurio's serializers for Java's Kafka client. Those of release 3.1 overflow the stack on a recursive record. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>tests</groupId>
@@ -11,7 +11,7 @@
     <dependency>
       <groupId>io.apicurio</groupId>
       <artifactId>apicurio-registry-serdes-avro-serde</artifactId>
-      <version>2.3.1.Final</version>
+      <version>2.6.13.Final</version>
     </dependency>
   </dependencies>
 

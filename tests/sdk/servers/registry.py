@@ -19,8 +19,14 @@ async def registry_jars() -> Path:
 @contextlib.asynccontextmanager
 async def running_registry(directory: Path) -> AsyncIterator[str]:
     """Run the registry, and yield the address of its Confluent-compatible API."""
-    (runner,) = (await registry_jars()).rglob("*-runner.jar")
-    port = reserve_port()
-    options = ["-Xmx384m", *SHORT_LIVED, "-Dquarkus.http.host=127.0.0.1", f"-Dquarkus.http.port={port}"]
+    runner, port = await registry_jars() / "quarkus-run.jar", reserve_port()
+    options = [
+        "-Xmx384m",
+        *SHORT_LIVED,
+        "-Dquarkus.http.host=127.0.0.1",
+        f"-Dquarkus.http.port={port}",
+        "-Dquarkus.management.host=127.0.0.1",
+        f"-Dquarkus.management.port={reserve_port()}",
+    ]
     async with serving(["java", *options, "-jar", str(runner)], directory / "registry.log", b"Listening on"):
-        yield f"http://127.0.0.1:{port}/apis/ccompat/v6"
+        yield f"http://127.0.0.1:{port}/apis/ccompat/v7"
