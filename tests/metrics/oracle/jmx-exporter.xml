@@ -13,15 +13,16 @@
       <artifactId>collector</artifactId>
       <version>1.7.0</version>
     </dependency>
+    <!-- The release of the metrics library that the collector uses. -->
     <dependency>
       <groupId>io.prometheus</groupId>
       <artifactId>prometheus-metrics-exporter-httpserver</artifactId>
-      <version>1.10.0</version>
+      <version>1.9.0</version>
     </dependency>
     <dependency>
       <groupId>io.prometheus</groupId>
       <artifactId>prometheus-metrics-instrumentation-jvm</artifactId>
-      <version>1.10.0</version>
+      <version>1.9.0</version>
     </dependency>
   </dependencies>
 
