@@ -59,7 +59,7 @@ BUGS = {
     ),
     "deletion-needs-rename": PlantedEdit(
         "kraft.server.broker.disks.log_directories:LogDirectories.delete",
-        "except (CrossDeviceError, StorageFullError)",
+        "except CrossDeviceError, StorageFullError",
         "except ()",
         "broker/disks/test_stray_logs.py",
         "test_a_deleted_topic_is_gone_wherever_it_lies[lower layer]",
