@@ -42,10 +42,12 @@ class Sweep:
 
     def _fork(self, trial):
         """Returns True in the child, and False in the parent when the child has ended."""
-        loop = asyncio.get_running_loop()
+        loop, task = asyncio.get_running_loop(), asyncio.current_task()
         readable, writable = os.pipe()
         if not (pid := os.fork()):
-            asyncio._set_running_loop(loop)  # asyncio forgets the loop in a child
+            # asyncio forgets the loop and the task in a child.
+            asyncio._set_running_loop(loop)
+            asyncio._enter_task(loop, task)
             self._pipe = writable
             return True
         os.close(writable)
