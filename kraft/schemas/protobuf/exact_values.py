@@ -111,7 +111,8 @@ def _single(field: Any, given: Any, path: str) -> Any:
         case FieldDescriptor.CPPTYPE_STRING if field.type == FieldDescriptor.TYPE_BYTES:
             if not (isinstance(given, str) and _BASE64.fullmatch(given) and len(given.rstrip("=")) % 4 != 1):
                 _refuse("bytes in base64", given, path)
-            return given
+            # The parser decodes with the URL-safe alphabet, and a future Python skips the other two letters.
+            return given.replace("+", "-").replace("/", "_")
         case FieldDescriptor.CPPTYPE_STRING | FieldDescriptor.CPPTYPE_BOOL:
             return given
         case FieldDescriptor.CPPTYPE_ENUM if isinstance(given, str):
