@@ -12,7 +12,8 @@ from chaos.simulation.disk import PowerLossError, PowerLossStorage
 from kraft.server.quorum.storage.journal import Append, QuorumIdentity, Seat, Truncate, Vote
 from kraft.server.quorum.storage.repair import QuorumContents, replace_files
 from kraft.server.quorum.storage.snapshots import Snapshot
-from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE
+from kraft.server.quorum.storage.state_file import decode_state
+from kraft.server.quorum.storage.stored import LOG_DIRECTORY, MEMBER_FILE, STATE_FILE
 from kraft.server.quorum.storage.synced_mark import read_mark
 from tests.power_losses import either_order, lose_power, unlucky_disk
 from tests.quorum.test_quorum_store import DIRECTORY, filled, open_store
@@ -40,6 +41,24 @@ def test_the_mark_of_a_member(storage, keeps_names):
     open_store(storage).apply([IDENTITY])
     lose_power(storage, keeps_names=keeps_names)
     assert storage.read_text(f"{DIRECTORY}/{MEMBER_FILE}")
+
+
+def test_a_member_has_marked_its_entries_wherever_it_is_killed(storage):
+    """Otherwise the next start would take rot for a torn write, and keep the node's identity."""
+    for operations in itertools.count():
+        storage.replace()
+        storage.make_directory(DIRECTORY)
+        store, journal = filled(storage)
+        storage.lose_power_after(operations)
+        has_finished = False
+        with contextlib.suppress(PowerLossError):
+            store.apply([IDENTITY])
+            has_finished = True
+        storage.kill()
+        if decode_state(storage.read_text(f"{JOURNAL}/{STATE_FILE}"), STATE_FILE)[1] == IDENTITY:
+            assert read_mark(storage, JOURNAL).last_index == journal.last_index, operations
+        if has_finished:
+            return
 
 
 def test_the_entries_that_a_start_finds_after_a_kill(storage):

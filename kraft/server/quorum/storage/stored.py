@@ -182,6 +182,10 @@ class QuorumStore:
         self._mark.advance(end - 1, self._log.latest_epoch)
 
     def _write_state(self, vote: Vote, identity: QuorumIdentity | None) -> None:
+        if identity is not None and identity.seat is not None and not self.keeps_mark:
+            # The mark goes first. A member without one would take rot in its journal for a torn write.
+            self.keeps_mark = True
+            self._sync()
         self._storage.write_text_atomically(f"{self.directory}/{STATE_FILE}", encode_state(vote, identity))
         is_news, self.vote, self.identity = identity != self.identity, vote, identity
         if is_news:
