@@ -144,9 +144,6 @@ export message New {
   }
 }
 """
-NEEDS_2024 = pytest.mark.skipif(
-    "option_dependency" not in FileDescriptorProto.DESCRIPTOR.fields_by_name, reason="protobuf is too old"
-)
 BASKET = PROTO_FILES["shop/basket.proto"]
 MONEY = {"shop/money.proto": PROTO_FILES["shop/money.proto"]}
 
@@ -165,7 +162,7 @@ def served(schema: ProtobufSchema) -> FileDescriptorProto:
 
 @pytest.mark.parametrize(
     "text",
-    [PROTO3, PROTO2, EDITION, pytest.param(EDITION_2024, marks=NEEDS_2024)],
+    [PROTO3, PROTO2, EDITION, EDITION_2024],
     ids=["proto3", "proto2", "edition", "edition 2024"],
 )
 def test_every_form_of_a_file_is_the_same_schema(text):
