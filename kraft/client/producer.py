@@ -18,6 +18,7 @@ from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.producing.batches import Delivery, Producer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.outbox import ClockMs, HeaderList, Outbox, ignore, wall_clock_ms
+from kraft.system.shielding import shielded
 
 _log = logging.getLogger(__name__)
 
@@ -134,7 +135,7 @@ class IdempotentProducer:
         limit = self.options.delivery_timeout
         try:
             async with asyncio.timeout(limit):
-                return await asyncio.shield(asked)
+                return await shielded(asked)
         except TimeoutError:
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no producer id within {limit} s") from None
 

@@ -20,6 +20,7 @@ from kraft.process.readiness import NodeAddresses, parse_ready_line
 from kraft.system import children, posix
 from kraft.system.child_exit import ChildProcess, watch_exit
 from kraft.system.loops import read_line
+from kraft.system.shielding import shielded
 from kraft.system.sockets import ignore_old_connections
 
 _MAX_READY_BYTES = 4096
@@ -216,7 +217,7 @@ class ManagedProcess:
         """Wait for the process to end. Returns its exit status, or the negative number of the signal."""
         if self._ended is None:
             raise ValueError(f"{self.name} was never started")
-        return await asyncio.shield(self._ended)
+        return await shielded(self._ended)
 
     def send_sigterm(self) -> None:
         """Send SIGTERM without waiting. Does nothing if the process has exited."""

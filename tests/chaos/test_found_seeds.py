@@ -23,6 +23,7 @@ FOUND = [
     ("mirrors", 1931274355),  # a full disk ended an append, and the copy then named an earlier batch's epoch
     ("mirrors", 959673792),  # a copy skipped a marker, and the source's start then went back
     ("cluster", 3227652840),  # the timer of an earlier fault healed a part of the trial's disconnect
+    ("cluster", 2998859573),  # asyncio.shield reported the failure of a command whose sender had left
     ("cluster", 1847887344),  # the check refused a follower's high watermark at its leader's log start
     ("damage", 3227653673),  # a missing transaction index went unnoticed beside a shortened checksum
     ("damage", 613198196),  # a voter was removed, although another had come back without its log

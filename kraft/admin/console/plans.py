@@ -11,6 +11,7 @@ import msgspec
 
 from kraft.admin.console.guard import ApiError
 from kraft.admin.console.permissions import ResourceAction
+from kraft.system.shielding import shielded
 
 PLAN_SECONDS: Final = 300.0
 MAX_PLANS: Final = 100
@@ -61,7 +62,7 @@ class PlanStore:
             if sum(each.is_running for each in self._plans.values()) >= MAX_RUNNING_PLANS:
                 raise ApiError(429, "busy", f"{MAX_RUNNING_PLANS} plans are running", "Try again later.")
             plan.run = asyncio.create_task(plan.apply())
-        return await asyncio.shield(plan.run)
+        return await shielded(plan.run)
 
     async def run_now(self, apply: Applier) -> object:
         """Make a change that has no preview, but must not stay half done."""

@@ -96,7 +96,7 @@ class PendingBatch:
     async def settled(self, indexes: range) -> KafkaError | None:
         """Wait until these records are stored or have failed, and return the first error."""
         if not self.acknowledged.done():
-            # A future for each caller wakes one pass of the loop earlier than `asyncio.shield`.
+            # A future for each caller wakes one pass of the loop earlier than `shielded`.
             self._waiters.append(waiter := self.acknowledged.get_loop().create_future())
             await waiter
         error = self.error

@@ -16,6 +16,7 @@ from kraft.server.controller.service import ControllerService
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
+from kraft.system.shielding import shielded
 from metadata.calls import (
     COMMAND_NUMBER,
     COMMAND_PREFIX,
@@ -59,7 +60,7 @@ class _Snapshots:
             self._image = image
             self._encoded = asyncio.ensure_future(asyncio.to_thread(encode_snapshot, image))
             self._encoded.add_done_callback(self._forget)
-        return await asyncio.shield(self._encoded)
+        return await shielded(self._encoded)
 
     def _forget(self, encoded: asyncio.Future[bytes]) -> None:
         if self._encoded is encoded:

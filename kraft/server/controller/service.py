@@ -27,6 +27,7 @@ from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
 from kraft.server.transport.bug_log import BugLog
+from kraft.system.shielding import shielded
 from logstore.invariants import violated
 from metadata.calls import not_controller
 from metadata.controller.commands.all_commands import (
@@ -277,7 +278,7 @@ class ControllerService:
             future = self.execute(command, self._outcomes.attempt(command_id, command))
             self._attempts[command_id] = future
             future.add_done_callback(partial(self._end_attempt, command_id))
-        return asyncio.shield(future)  # the command goes on when its sender's link is lost
+        return shielded(future)  # the command goes on when its sender's link is lost
 
     def _end_attempt(self, command_id: CommandId, future: asyncio.Future[Reply]) -> None:
         if self._attempts.get(command_id) is future:

@@ -42,6 +42,7 @@ from kraft.server.security.join_audit import JoinAudit
 from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from kraft.system.files import has_mode
+from kraft.system.shielding import shielded
 from metadata.configs.join_keys import JOIN_NODES, JOIN_SECRET
 from metadata.controller.commands.client_commands import AlterUserScramCredentials, ScramUpsertion
 from metadata.image import MetadataImage, ScramKey
@@ -108,7 +109,7 @@ class MembershipKeeper:
 
     async def run(self, ready: Callable[[NodeAddresses], None]) -> None:
         """Write the files after `admit_nodes`, and call `ready`. Then keep them until cancelled."""
-        addresses = await asyncio.shield(self._caught_up)
+        addresses = await shielded(self._caught_up)
         metadata, is_first = self._broker.metadata, not self._stored.has_served
         if is_first and self._stored.is_founder and self._secrets.admin_password:
             await self._provide_admin()

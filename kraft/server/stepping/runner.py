@@ -15,6 +15,7 @@ from kafkawire.steps import Done, advance
 from kraft.server.stepping.disk_threads import in_disk_thread, read_in_background
 from kraft.server.stepping.loading import in_read_thread, loaded
 from kraft.server.stepping.log_waits import until_ready
+from kraft.system.shielding import shielded
 from logstore.busy import Busy
 from logstore.segments.loads import DiskLoad
 from logstore.steps import BlockingCall, BlockingRead, LogStep, LogSteps, RemoteLoad
@@ -83,7 +84,7 @@ async def run_blocking(step: BlockingCall[Any]) -> None:
     """Run work in a thread. Waits for its end even when cancelled, so that its file stays open."""
     work = in_disk_thread(step)
     try:
-        await asyncio.shield(work)
+        await shielded(work)
     finally:
         if not work.done():
             await asyncio.wait((work,))

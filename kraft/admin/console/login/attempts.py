@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from kraft.admin.console.guard import MAX_REQUESTS, ApiError
+from kraft.system.shielding import shielded
 
 FAILURE_DELAY: Final = 1.0
 MAX_WAITING: Final = 16
@@ -28,7 +29,7 @@ class LoginAttempts[T]:
         task = asyncio.create_task(self._in_turn(self._turns.setdefault(address, asyncio.Lock()), attempt))
         self._running[task] = address
         task.add_done_callback(self._forget)
-        outcome = await asyncio.shield(task)
+        outcome = await shielded(task)
         if isinstance(outcome, ApiError):
             raise outcome
         return outcome

@@ -33,6 +33,7 @@ from kraft.admin.operations.records.scanning.ranges import TopicRanges, require_
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.removal import apply_topic_deletion, plan_topic_deletion
+from kraft.system.shielding import shielded
 
 MAX_SIZE: Final = 16 * 1024 * 1024
 MAX_SAMPLES: Final = 1_000_000
@@ -114,7 +115,7 @@ async def run_bench(
         )
     )
     try:
-        created = await asyncio.shield(creating)
+        created = await shielded(creating)
         options = msgspec.structs.replace(
             options, partitions=created.partitions, replication_factor=created.replication_factor
         )

@@ -11,6 +11,7 @@ from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.propagation import Propagation
+from kraft.system.shielding import shielded
 from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.controller.topics.topics import INTERNAL_TOPIC_CONFIGS
@@ -83,7 +84,7 @@ class InternalTopics:
             task = self._creating[name] = asyncio.ensure_future(self._create(name))
             task.add_done_callback(lambda _: self._creating.pop(name, None))
         # Cancelling the first caller must not cancel the creation.
-        await asyncio.shield(task)
+        await shielded(task)
 
     async def _create(self, name: str) -> None:
         command = CreateTopics((self._topic(name),), internal=True)

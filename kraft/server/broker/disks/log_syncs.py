@@ -25,6 +25,7 @@ from kraft.server.broker.disks.log_names import parent_of
 from kraft.server.broker.disks.stalls import DiskWork, StallDetector
 from kraft.server.stepping.disk_threads import in_disk_thread
 from kraft.server.stepping.log_waits import until_ready
+from kraft.system.shielding import shielded
 from logstore.busy import Busy
 from logstore.disk.dirty_pages import DirtyPages
 from logstore.disk.files import LOG
@@ -239,7 +240,7 @@ class LogSyncs:
         A stopping broker must learn of a failure, because a repeated sync would falsely succeed.
         """
         try:
-            await asyncio.shield(syncing)
+            await shielded(syncing)
         except asyncio.CancelledError:
             await asyncio.wait((syncing,))
             if (failure := syncing.exception()) is not None:

@@ -13,6 +13,7 @@ from kraft.process.events import Events
 from kraft.process.fair_timeout import fair_timeout
 from kraft.system import children
 from kraft.system.child_exit import watch_exit
+from kraft.system.shielding import shielded
 
 CPU_SECONDS: Final = 10.0
 WALL_SECONDS: Final = 60.0
@@ -71,7 +72,7 @@ class Workers:
                 outcome = await worker.run(job)
         except OSError:  # the timeout too
             self._end(worker)
-            raise _failure(await asyncio.shield(worker.ended)) from None
+            raise _failure(await shielded(worker.ended)) from None
         except asyncio.CancelledError:
             self._end(worker)
             raise

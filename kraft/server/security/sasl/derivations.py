@@ -7,6 +7,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from kraft.system.shielding import shielded
+
 MAX_WAITING: Final = 256
 """Derivations that may wait: about a second of work with 4096 iterations."""
 
@@ -30,7 +32,7 @@ class Derivations:
         # A cancelled job stays in the thread's queue, so the job is shielded and counts until it is done.
         job = asyncio.get_running_loop().run_in_executor(self._thread, work)
         job.add_done_callback(self._done)
-        return await asyncio.shield(job)
+        return await shielded(job)
 
     def _done(self, _: object) -> None:
         self._waiting -= 1

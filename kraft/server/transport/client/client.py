@@ -45,6 +45,7 @@ from kraft.server.transport.security import (
     certificate_problem,
     tls_problem,
 )
+from kraft.system.shielding import shielded
 
 _REMEMBERED_REASONS: Final = 8
 RARE_REDIAL: Final = 30.0
@@ -418,7 +419,7 @@ class Peer:
         reason: PeerError = PeerUnavailable("the peer was closed")
         try:
             self._run_callback(self._on_up)
-            reason = await asyncio.shield(running)
+            reason = await shielded(running)
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over the link
             self._report(error)
             reason = PeerUnavailable(f"the link was closed: {type(error).__name__}")
