@@ -22,6 +22,7 @@ FOUND = [
     ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
     ("mirrors", 1931274355),  # a full disk ended an append, and the copy then named an earlier batch's epoch
     ("mirrors", 959673792),  # a copy skipped a marker, and the source's start then went back
+    ("mirrors", 2998859957),  # a copy put off a skip, and its fetch session never named the partition again
     ("cluster", 3227652840),  # the timer of an earlier fault healed a part of the trial's disconnect
     ("cluster", 2998859573),  # asyncio.shield reported the failure of a command whose sender had left
     ("cluster", 1847887344),  # the check refused a follower's high watermark at its leader's log start

@@ -166,6 +166,10 @@ class SourceFetcher:
             self._has_new_copies = False
             self._session_epoch = 0
             wait = 0
+        if any(position.offset > copy.replica.log.end_offset for copy, position in wanted):
+            # A copy skips deleted records when it takes a response, and may need several responses for that.
+            # A session would report an idle partition only once.
+            self._session_epoch = 0
         before = self._asked if self._session_epoch else {}
         self._asked, changed = {}, []
         for asked in wanted:
