@@ -175,7 +175,8 @@ def test_decompressing_takes_twice_the_result(kind: Compression, noise: int) -> 
     printed = subprocess.run(command, input=compress(kind, data), capture_output=True, check=True).stdout
     size, peak = map(int, printed.split())
     assert size == len(data)
-    assert size <= peak <= 2 * size + 8 * 1024 * 1024
+    assert peak <= 2 * size + 8 * 1024 * 1024
+    assert peak >= size - 1024 * 1024, "the measurement misses the result"  # some pages were resident already
 
 
 def test_snappy_block_that_claims_four_gigabytes_is_refused() -> None:
