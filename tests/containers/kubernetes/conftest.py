@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 
@@ -18,7 +20,10 @@ def build_old_image(rig: Engine) -> None:
         source = rig.new_folder()
         archive = subprocess.check_output(["git", "archive", OLD_COMMIT], cwd=CHECKOUT)
         subprocess.run(["tar", "-x", "--no-same-owner", "-C", source], input=archive, check=True)
-        rig.build(OLD_IMAGE, source, "--build-arg=COMPILED=0")
+        # The rig has no network, and only today's base image and wheels.
+        shutil.copy(CHECKOUT / "requirements.lock", source)
+        base = re.search(r"^ARG (BASE=.*)", (CHECKOUT / "deploy/Containerfile").read_text(), re.MULTILINE)[1]
+        rig.build(OLD_IMAGE, source, "--build-arg=COMPILED=0", f"--build-arg={base}")
 
 
 @pytest.fixture(scope="module")
