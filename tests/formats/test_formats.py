@@ -12,14 +12,21 @@ import pytest
 
 from kafkawire.compression import Compression
 from kafkawire.records import BatchHeader, headers
+from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
 from metadata.levels import Level
 from tests.formats import sample_cluster, secured_sample, stored_state
 from tests.own_nodes import OwnNodes
+from tests.waiting import PatientObserver
 
-SETTINGS = {**sample_cluster.NODE_SETTINGS, "log.message.timestamp.after.max.ms": str(2**63 - 1)}
-"""Clients use the real time, which moves further ahead of the nodes' clocks every day."""
+SETTINGS = {
+    **sample_cluster.NODE_SETTINGS,
+    # Clients use the real time, which moves further ahead of the nodes' clocks every day.
+    "log.message.timestamp.after.max.ms": str(2**63 - 1),
+    # librdkafka's admin client does not repeat a request that has met a change of the leader.
+    "auto.leader.rebalance.enable": "false",
+}
 
 SAMPLES = sorted(Path(__file__).parent.glob("format-*.tar.xz"))
 
@@ -73,6 +80,9 @@ async def test_a_released_format_opens_whole(tmp_path: Path) -> None:
         nodes = OwnNodes(plan_cluster(1, 2, tmp_path), stack, tmp_path, SETTINGS, ahead)
         await nodes.start(nodes.plan.nodes)
         bootstrap = nodes.plan.bootstrap
+        async with ClusterClient(bootstrap) as client:
+            observer = PatientObserver(client)
+            await observer.until(lambda: observer.all_report_in_sync({1, 2}))
         found = await asyncio.to_thread(sample_cluster.describe, bootstrap)
         found["quotas"] = await sample_cluster.describe_quotas(bootstrap)
         assert found == expected
