@@ -43,12 +43,14 @@ def test_the_mark_of_a_member(storage, keeps_names):
     assert storage.read_text(f"{DIRECTORY}/{MEMBER_FILE}")
 
 
-def test_a_member_has_marked_its_entries_wherever_it_is_killed(storage):
+@pytest.mark.parametrize("level_allows_mark", [False, True])
+def test_a_member_has_marked_its_entries_wherever_it_is_killed(storage, level_allows_mark):
     """Otherwise the next start would take rot for a torn write, and keep the node's identity."""
     for operations in itertools.count():
         storage.replace()
         storage.make_directory(DIRECTORY)
         store, journal = filled(storage)
+        store.keeps_mark = level_allows_mark  # the store would write the mark at its next sync
         storage.lose_power_after(operations)
         has_finished = False
         with contextlib.suppress(PowerLossError):

@@ -41,6 +41,11 @@ _SEGMENT_BYTES = 8 * 1024 * 1024
 _READ_BYTES = 1024 * 1024
 
 
+def _has_seat(identity: QuorumIdentity | None) -> bool:
+    """Whether the identity is that of a dynamic quorum's member."""
+    return identity is not None and identity.seat is not None
+
+
 class QuorumStore:
     """Holds the state recovered at startup, and writes changes. All methods may raise StorageError."""
 
@@ -50,7 +55,7 @@ class QuorumStore:
         self._log = log
         self._mark = SyncedMark(storage, directory)
         self.keeps_mark = storage.exists(f"{directory}/{MARK_FILE}")
-        """Whether a static voter keeps the mark too. Earlier releases would not. Any thread may set this."""
+        """Whether each sync writes the mark. Any thread may set this, once the cluster's level allows it."""
         self.entries: list[Entry] = []
         self.vote = Vote(0, None)
         self.identity: QuorumIdentity | None = None
@@ -81,6 +86,7 @@ class QuorumStore:
         store = cls(storage, path, log)
         store.vote, store.identity = state
         store._keep_member_file()
+        store.keeps_mark |= _has_seat(store.identity)
         if store.keeps_mark:
             store._mark.open()  # the recovery may lower the mark
         store.entries = store._recover(snapshot, start)
@@ -182,7 +188,7 @@ class QuorumStore:
         self._mark.advance(end - 1, self._log.latest_epoch)
 
     def _write_state(self, vote: Vote, identity: QuorumIdentity | None) -> None:
-        if identity is not None and identity.seat is not None and not self.keeps_mark:
+        if _has_seat(identity) and not _has_seat(self.identity):
             # The mark goes first. A member without one would take rot in its journal for a torn write.
             self.keeps_mark = True
             self._sync()
@@ -192,10 +198,9 @@ class QuorumStore:
             self._keep_member_file()
 
     def _keep_member_file(self) -> None:
-        if self.identity is None or self.identity.seat is None:
+        if not _has_seat(self.identity):
             return
         path = f"{self.directory.removesuffix(LOG_DIRECTORY)}{MEMBER_FILE}"
         text = encode_state(Vote(0, None), self.identity)
         if self._storage.read_text(path) != text:
             self._storage.write_text_atomically(path, text)
-        self._mark.open()
