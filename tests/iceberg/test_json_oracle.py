@@ -86,20 +86,7 @@ def comparable(value, key=None):
 
 
 def rows_of(result):
-    return comparable([plain(row) for batch in result.to_batches() for row in batch.to_struct_array()])
-
-
-def plain(scalar):
-    """As `as_py`, with a dictionary for each map. pyarrow 18 has no option for that."""
-    if not scalar.is_valid:
-        return None
-    if pa.types.is_map(scalar.type):
-        found = {entry[0].as_py(): plain(entry[1]) for entry in scalar.values}
-        assert len(found) == len(scalar.values)
-        return found
-    if pa.types.is_struct(scalar.type):
-        return {field.name: plain(scalar[index]) for index, field in enumerate(scalar.type)}
-    return list(map(plain, scalar.values)) if pa.types.is_list(scalar.type) else scalar.as_py()
+    return comparable(result.to_pylist(maps_as_pydicts="strict"))
 
 
 def by_fields(rows, metadata):

@@ -28,7 +28,6 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.credentials.certificates import LOOPBACK, Validity, issue_node, make_authority
 from kraft.launch.local_cluster import HOST, plan_cluster
-from kraft.server.transport.client.connector import AbortableConnector
 from tests.admin.console.calling import ApiClient, basic, client_of, console_of, next_line
 from tests.admin.secured import PASSWORD, SecuredCluster
 from tests.forked_nodes import forked_cluster
@@ -288,7 +287,7 @@ async def test_a_nodes_console_needs_a_login(secured, name, role: str) -> None:
     async with secured.target() as admin:
         await create_topic(admin, f"{name}-own")
     tls = ssl.create_default_context(cafile=secured.nodes.security.authority)
-    connector = AbortableConnector(ssl=tls)
+    connector = aiohttp.TCPConnector(ssl=tls)
     async with browser_of(secured.console_url(role), name, connector=connector) as guest:
         (cookie,) = guest.http.cookie_jar
         assert cookie["secure"]
@@ -297,7 +296,6 @@ async def test_a_nodes_console_needs_a_login(secured, name, role: str) -> None:
         await guest.post("logout")
         await guest.get("topics", 401)
         await guest.call("GET", "topics", headers=basic(name, PASSWORD))
-        connector.abort()  # aiohttp 3.12 does not await the shutdown of TLS, which may outlast the event loop
     logs = "".join(each.read_text("utf-8") for each in Path(secured.nodes.plan.directory).glob("*.log"))
     assert f"console.login user=User:{name} address=127.0.0.1" in logs
     assert "hush" not in logs
