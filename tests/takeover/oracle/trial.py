@@ -31,8 +31,10 @@ from tests.takeover.oracle.view import (
     differences,
     elect_preferred_leaders,
     observe,
+    open_transactions,
     partition_of,
     settings_and_users,
+    with_kept_transactions,
 )
 from tests.waiting import PATIENCE, until
 
@@ -46,6 +48,8 @@ class Recording(msgspec.Struct, frozen=True):
     reached: Bounds
     view: View = {}
     before: View = {}
+    were_open: View = {}
+    """The open transactions of each partition before Kafka's stop."""
     away: list[int] = []
     """The brokers that had stopped earlier than the others."""
 
@@ -112,6 +116,7 @@ async def _run_history(case: Case, directory: Path, ports: Ports) -> tuple[Recor
         reached = await bounds_of(ports.bootstrap)
         away = [node for node in case.node_ids if node not in kafka.running]
         before = await settings_and_users(ports.bootstrap, ports.login_bootstrap)
+        were_open = await open_transactions(ports.bootstrap)
         await kafka.stop(signal.SIGKILL if case.is_killed else signal.SIGTERM)
         await _await_end_of_sessions(case, address)
         if any(directory.rglob("*.swap")):  # a takeover refuses an unfinished compaction, with this remedy
@@ -120,7 +125,7 @@ async def _run_history(case: Case, directory: Path, ports: Ports) -> tuple[Recor
             await _await_end_of_sessions(case, address)
         elif case.is_killed:
             _tear_a_write(directory, reached, random.Random(case.seed))
-    return Recording(reached, before=before, away=away), clients
+    return Recording(reached, before=before, were_open=were_open, away=away), clients
 
 
 async def _await_end_of_sessions(case: Case, address: str | None) -> None:
@@ -165,7 +170,8 @@ async def _take_over(
             await nodes.command(1, "check")
         await nodes.start("--take-over")
         view = await _first_view(case, ports, recording)
-        _compare("after the takeover", recording.expected, view)
+        expected = with_kept_transactions(recording.expected, view, recording.were_open)
+        _compare("after the takeover", expected, view)
         if not case.is_killed and case.nodes == 1:  # one of several brokers may hang in its stop
             assert not nodes.have_logged("unclean_election"), "an election was unclean after a clean stop"
         if clients is not None:

@@ -67,6 +67,13 @@ async def bounds_of(bootstrap: str) -> Bounds:
         return await until(observer.bounds, lambda _: True, despite=FAILED_REQUESTS)
 
 
+async def open_transactions(bootstrap: str) -> View:
+    """The producers that have an open transaction, by the name of the partition."""
+    async with ClusterClient(bootstrap, OPTIONS) as cluster:
+        found = await until(_Observer(cluster).open_transactions, lambda _: True, despite=FAILED_REQUESTS)
+    return _as_json(found)
+
+
 async def observe(
     bootstrap: str, reached: Bounds | None = None, *, logins: str | None = None, hides_revived: bool = False
 ) -> View:
@@ -185,8 +192,27 @@ def differences(expected: View, seen: View) -> list[str]:
     return lines
 
 
+def with_kept_transactions(expected: View, seen: View, were_open: View) -> View:
+    """Kafka's view after its restart, with the open transactions that only the nodes have kept.
+
+    After a kill, Kafka may drop the snapshots below a log's start. A partition then forgets a transaction
+    whose batches were all deleted, although the coordinator still has it. `were_open` is what Kafka showed
+    before its stop. Such a transaction hides all records of the partition from `read_committed`.
+    """
+    expected = dict(expected)
+    for name, (start, _) in bounds_in(expected).items():
+        known, shown = expected[f"producers of {name}"], seen.get(f"producers of {name}", [])
+        known_ids = {each[0] for each in known}
+        forgotten = [each for each in were_open.get(name, []) if each[3] < start and each[0] not in known_ids]
+        if kept := [each for each in forgotten if each in shown]:
+            expected[f"producers of {name}"] = sorted(known + kept)
+            expected[f"offsets of {name}"] = expected[f"offsets of {name}"] | {"stable": start}
+            expected[f"committed of {name}"] = []
+    return expected
+
+
 def _without_forgotten_producers(producers: list[Any], known: list[Any]) -> list[Any]:
-    """Kafka's restart may forget a producer whose batches were deleted. Its transaction cannot be open."""
+    """Kafka's restart may forget a producer whose batches were deleted. This drops no open transaction."""
     known_ids = {each[0] for each in known}
     return [each for each in producers if each[0] in known_ids or each[3] != -1]
 
@@ -286,6 +312,14 @@ class _Observer:
                 start, await self._offset(leaders[partition], partition, _LATEST, is_committed=True)
             )
         return offsets
+
+    async def open_transactions(self) -> View:
+        return {
+            "{}-{}".format(*partition): [
+                each for each in await self._producers(leader, partition) if each[3] != -1
+            ]
+            for partition, leader in _leaders(await self._cluster.metadata(None)).items()
+        }
 
     async def partitions(self, bounds: Bounds, stable: Mapping[str, int], records: View) -> View:
         leaders = _leaders(await self._cluster.metadata(None))
@@ -394,7 +428,7 @@ class _Observer:
 
     async def transactions(self) -> View:
         """Waits for the markers of ending transactions. Kafka 2.8 cannot describe transactions."""
-        await until(lambda: self._cluster.metadata(()), despite=FAILED_REQUESTS)
+        await until(lambda: self._cluster.metadata(()), lambda seen: seen.brokers, despite=FAILED_REQUESTS)
         connection = await until(
             lambda: self._cluster.connection(min(self._cluster.brokers)), despite=FAILED_REQUESTS
         )
