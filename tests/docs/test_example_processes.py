@@ -14,6 +14,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
+from confluent_kafka import ConsumerGroupState, KafkaException
+from confluent_kafka.admin import AdminClient
 
 import kraft
 from tests.docs.snippets import ROOT
@@ -141,6 +143,23 @@ async def test_the_faust_service(examples: Examples) -> None:
             await k.topic("views", value=kraft.JSON).send_many({"page": each} for each in pages)
         await examples.wait_for("totals", [f'{{"{each}":1}}' for each in pages], may_repeat=True)
 
+    async def until_counting() -> None:
+        """Faust drops the records that it fetches during a rebalance, unless its group has an offset."""
+        admin = AdminClient({"bootstrap.servers": examples.cluster.bootstrap})
+        await until(
+            lambda: asyncio.to_thread(admin.describe_consumer_groups(["page-views"])["page-views"].result),
+            lambda group: group.state == ConsumerGroupState.STABLE,
+            despite=(KafkaException,),
+        )
+        async with kraft.connect(examples.cluster.bootstrap) as k:
+
+            async def topics_after_a_view() -> list[str]:
+                await k.topic("views", value=kraft.JSON).send({"page": "probe"})
+                return await k.topics()
+
+            await until(topics_after_a_view, lambda topics: "totals" in topics)
+
     await view("home", "news", "help")
     await examples.cluster.replace()
+    await until_counting()
     await view("shop", "cart")
