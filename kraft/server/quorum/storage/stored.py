@@ -191,6 +191,7 @@ class QuorumStore:
         if _has_seat(identity) and not _has_seat(self.identity):
             # The mark goes first. A member without one would take rot in its journal for a torn write.
             self.keeps_mark = True
+            # No power loss needs this sync: the entries are synced, and the call only writes the mark.
             self._sync()
         self._storage.write_text_atomically(f"{self.directory}/{STATE_FILE}", encode_state(vote, identity))
         is_news, self.vote, self.identity = identity != self.identity, vote, identity
