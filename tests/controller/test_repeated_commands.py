@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.transport import NodeServer, Peer, PeerOptions
 from metadata.controller import repeats
@@ -94,6 +94,22 @@ async def test_another_command_for_the_same_topic_is_refused() -> None:
     await quorum.reply_of(node.service.execute_once(create("orders"), FIRST))
     second = await quorum.reply_of(node.service.execute_once(create("orders"), SECOND))
     assert result_of(second) is ErrorCode.TOPIC_ALREADY_EXISTS
+
+
+async def test_a_deposed_controller_does_not_reply_that_nothing_is_to_do() -> None:
+    """Its image is outdated: the successor creates the topic before the deletion is sent again."""
+    quorum, node = await with_broker()
+    quorum.isolate(node)
+    outdated = node.service.execute_once(DeleteTopics(("orders",)), FIRST)
+    await quorum.until(outdated.done)
+    with pytest.raises(KafkaError) as refusal:
+        outdated.result()
+    assert refusal.value.code is ErrorCode.NOT_CONTROLLER
+
+    successor = await replace_controller(quorum, node)
+    await quorum.reply_of(successor.service.execute(create("orders")))
+    await quorum.reply_of(successor.service.execute_once(DeleteTopics(("orders",)), FIRST))
+    assert successor.service.image.topics.get("orders") is None
 
 
 async def test_the_oldest_outcomes_are_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
