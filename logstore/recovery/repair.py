@@ -178,6 +178,8 @@ class _Repair:
         self._damage: list[Damage] = []
         """The damage that remains."""
         self._has_mended = False
+        self._last_epoch = 0
+        """The leader epoch of the last old batch. The log has forgotten the epochs of deleted records."""
         self._states = ProducerStates()
         self._starts_log = self._facts.start_offset > self._end
         """Whether the new segment starts without producers, since markers may be missing from then on."""
@@ -199,6 +201,8 @@ class _Repair:
         with self._new_segment() as new:
             is_doubtful = False
             for found in walk(segment, self._facts, Source.CACHE, chunk=self._chunk):
+                if isinstance(found, Batch):
+                    self._last_epoch = found.header.partition_leader_epoch
                 if not isinstance(found, tuple):
                     yield found
                 elif found.end > max(self._end, self._facts.start_offset):
@@ -418,9 +422,8 @@ class _Repair:
     def _swap(self, new: CleanedSegment) -> LogSteps[None]:
         content, base_offset = self._content, self._old[0].base_offset
         if self._end < self._up_to:  # all records are deleted
-            yield from self._write(
-                new, placeholder_at(self._up_to - 1, max(0, content.epochs.epoch_at(self._end)))
-            )
+            epoch = max(self._last_epoch, content.epochs.epoch_at(self._end))
+            yield from self._write(new, placeholder_at(self._up_to - 1, epoch))
         yield from new.finish()
         clear_snapshot = (yield from content.snapshots.stage_empty(base_offset)) if self._starts_log else None
         yield from content.until_idle()

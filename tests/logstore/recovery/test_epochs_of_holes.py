@@ -92,6 +92,21 @@ def test_an_unsynced_segment_cannot_begin_with_a_lower_epoch() -> None:
     assert replica.open().end_offset == second
 
 
+def test_the_placeholder_of_deleted_records_keeps_their_epoch(do_all) -> None:
+    """A power loss may undo the deletion, and recovery then derives the epochs from the batches."""
+    replica = Replica()
+    while replica.log.segment_count < 2:
+        append(replica.log, 0, 3)
+    append(replica.log, 0, 4)
+    rot(replica, replica.segments()[0], 70)
+    log = replica.log
+    verify_all(log, do_all)
+    log.request_start(log.end_offset - 1)
+    do_all(log.repair_segment(0, 1000))
+    placeholder = read_header(read_whole(replica.storage, replica.segments()[0]))
+    assert (placeholder.record_count, placeholder.partition_leader_epoch) == (0, 3)
+
+
 def test_the_placeholder_of_a_compacted_range_has_the_epoch_of_its_own_offset(do_all) -> None:
     replica = Replica(COMPACTED)
     while replica.log.segment_count < 2:
