@@ -495,7 +495,9 @@ class ReplicaFetcher:
         else:
             if self._retry_after.pop(key, None) is not None:
                 partition.outbox.moved.pop(partition, None)
-            if partition.log.end_offset == asked.offset:
+            if log.end_offset == fetched.log_start and partition.has_unverifiable_end():
+                partition.restart_at(fetched.log_start)
+            elif log.end_offset == asked.offset:
                 return self._replicate(partition, fetched, records, now)
             self._give_up(key)  # the records would not continue the log, so ask again
             if key not in self._unsynced:

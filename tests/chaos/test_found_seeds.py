@@ -19,6 +19,9 @@ FOUND = [
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
+    ("cluster", 134),  # a follower kept an uncommitted batch just below its leader's log start
+    ("cluster", 427),  # a repair gave the placeholder of deleted records the epoch 0
+    ("windows", 174),  # a deposed controller replied that a topic did not exist
     ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
     ("mirrors", 1931274355),  # a full disk ended an append, and the copy then named an earlier batch's epoch
     ("mirrors", 959673792),  # a copy skipped a marker, and the source's start then went back

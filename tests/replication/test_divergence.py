@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode
 from logstore.log import EpochEnd
 from replication.fetches.fetcher import LAST_RETRY_AFTER
+from replication.log_starts import delete_records
 
 
 def fail_over(bench: Any, to: int) -> None:
@@ -69,6 +70,27 @@ def test_a_deposed_leader_gives_up_its_uncommitted_tail(bench: Any) -> None:
     assert bench.leader(2).followers[1].end_offset == -1
     bench.fetch(1, 2)
     assert bench.log_of(1) == [(0, 0), (1, 1)] == bench.log_of(2)
+
+
+@pytest.mark.parametrize("lost", [1, 2])
+def test_a_follower_keeps_no_uncommitted_record_below_the_leaders_log_start(bench: Any, lost: int) -> None:
+    """The leader has forgotten where the follower's epoch ended, so it cannot report the divergence."""
+    bench.produce(1, b"a")
+    bench.fetch(2, 1, times=2)
+    bench.fetch(3, 1, times=2)
+    for _ in range(lost):
+        bench.produce(1, b"lost")
+    fail_over(bench, 2)
+    bench.produce(2, b"deleted")
+    bench.produce(2, b"b")
+    bench.fetch(3, 2, times=4)
+    bench.alter(2)
+    bench.apply_metadata()
+    bench.fetch(3, 2, times=2)
+    delete_records(bench.partition(2), 2)
+    bench.fetch(1, 2, times=4)
+    assert bench.log_of(1) == [(2, 1)]
+    assert bench.partition(1).log.view.segments[0].base_offset == 2
 
 
 def test_a_follower_truncates_an_epoch_that_is_longer_than_the_leaders(bench: Any) -> None:

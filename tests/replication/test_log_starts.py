@@ -52,6 +52,19 @@ def test_deleting_up_to_the_high_watermark_keeps_uncommitted_records(replicated:
     assert [replicated.log_of(number) for number in (1, 2, 3)] == [[(3, 0)]] * 3
 
 
+def test_a_follower_in_sync_keeps_its_log_when_the_start_passes_its_high_watermark(replicated: Any) -> None:
+    """A new log would lack the state of the producers."""
+    replicated.produce(1)
+    replicated.fetch(2, 1)
+    replicated.fetch(3, 1, times=2)
+    replicated.ask(2, 1)
+    replicated.lose_connection(2, 1)
+    follower = replicated.partition(2)
+    assert (follower.high_watermark, delete_records(replicated.partition(1), HIGH_WATERMARK)) == (3, 4)
+    replicated.fetch(2, 1)
+    assert (follower.log.start_offset, follower.log.view.segments[0].base_offset) == (4, 0)
+
+
 def test_deleting_records_that_are_already_deleted_is_no_error(replicated: Any) -> None:
     leader = replicated.partition(1)
     delete_records(leader, 2)

@@ -168,7 +168,7 @@ class ReplicationInvariants:
         truth = self._truth(key)
         start = _pruned_to(partition, truth)
         end = start if start and log.start_offset == log.end_offset else log.end_offset
-        if shadow.end < start:
+        if start and shadow.end <= start:
             shadow.begin_with(truth.batches[: truth.holding(start)])
         if end < shadow.end:
             replica = partition.topic, partition.index, broker_id
