@@ -475,7 +475,8 @@ class ReplicaFetcher:
         if not partition.follows(self.leader_id, asked.leader_epoch):
             return None  # the leader or its epoch has changed since the request
         log = partition.log
-        may_truncate = fetched.adjust_to >= 0 and not fetched.size
+        must_restart = asked.offset == fetched.log_start and partition.has_unverifiable_end()
+        may_truncate = must_restart or (fetched.adjust_to >= 0 and not fetched.size)
         if log.changes.blocks_appends or (may_truncate and log.busy() is not None):
             self._give_up(key)  # `follow` is called when the log is ready
         elif fetched.error:
@@ -495,11 +496,11 @@ class ReplicaFetcher:
         else:
             if self._retry_after.pop(key, None) is not None:
                 partition.outbox.moved.pop(partition, None)
-            if log.end_offset == fetched.log_start and partition.has_unverifiable_end():
+            if log.end_offset == asked.offset:
+                if not must_restart:
+                    return self._replicate(partition, fetched, records, now)
                 partition.restart_at(fetched.log_start)
-            elif log.end_offset == asked.offset:
-                return self._replicate(partition, fetched, records, now)
-            self._give_up(key)  # the records would not continue the log, so ask again
+            self._give_up(key)  # the records may not continue the log, so ask again
             if key not in self._unsynced:
                 self._changed[key] = None
         return None
