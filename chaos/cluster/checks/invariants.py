@@ -167,8 +167,9 @@ class ReplicationInvariants:
         key, log = partition.key, partition.log
         truth = self._truth(key)
         start = _pruned_to(partition, truth)
-        end = start if start and log.start_offset == log.end_offset else log.end_offset
-        if start and shadow.end <= start:
+        is_emptied = start > 0 and log.start_offset == log.end_offset
+        end = start if is_emptied else log.end_offset
+        if shadow.end < start or (is_emptied and shadow.end == start):
             shadow.begin_with(truth.batches[: truth.holding(start)])
         if end < shadow.end:
             replica = partition.topic, partition.index, broker_id
