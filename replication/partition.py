@@ -832,8 +832,8 @@ class LocalReplica:
         else:
             self._truncate(end)
 
-    def has_unverifiable_end(self) -> bool:
-        """Whether a log that ends at its leader's log start may end with records that were never committed.
+    def has_unverifiable_end(self, leader_log_start: int) -> bool:
+        """Whether the log may end with records that were never committed, although the leader accepts it.
 
         A leader forgets the epochs of its deleted records, so it accepts any log that ends at its log start.
         Suppose that this replica led epoch 3, and alone has a transaction's batch at offset 32. The next
@@ -841,7 +841,8 @@ class LocalReplica:
         stay open in it for good, and a crash could show the batch again.
         """
         is_new_to_leader = self.confirmed_start is None
-        return is_new_to_leader and max(self.high_watermark, self.log.start_offset) < self.log.end_offset
+        ends_uncommitted = max(self.high_watermark, self.log.start_offset) < self.log.end_offset
+        return is_new_to_leader and ends_uncommitted and self.log.end_offset == leader_log_start
 
     def restart_at(self, offset: int) -> None:
         """Empty the log and copy from `offset` on. A busy log stays as it is, until the next fetch."""

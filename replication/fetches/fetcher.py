@@ -475,7 +475,7 @@ class ReplicaFetcher:
         if not partition.follows(self.leader_id, asked.leader_epoch):
             return None  # the leader or its epoch has changed since the request
         log = partition.log
-        must_restart = asked.offset == fetched.log_start and partition.has_unverifiable_end()
+        must_restart = partition.has_unverifiable_end(fetched.log_start)
         may_truncate = must_restart or (fetched.adjust_to >= 0 and not fetched.size)
         if log.changes.blocks_appends or (may_truncate and log.busy() is not None):
             self._give_up(key)  # `follow` is called when the log is ready
