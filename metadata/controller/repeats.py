@@ -13,9 +13,6 @@ The rule: *a result is committed with the records that bring it about, and a com
 3. The repeat of a finished command gets the stored reply. An unfinished command is decided again, which does
    the rest of its work, and the items that had succeeded keep their results.
 
-A command that changes nothing commits an empty `NoOpRecord`, which a deposed controller cannot do. After a
-pause, such a controller would otherwise reply from its old image, for example that an ACL is already gone.
-
 A reply lists its items' results in its first field. A command of several steps yields `Progress`.
 """
 
@@ -121,18 +118,15 @@ class Attempt:
         so_far = self._with_earlier_results(records.reply) if isinstance(records, Progress) else reply
         # A step of refusals stores its results too. Left to a later step, they could exceed its limits.
         is_one_of_several = isinstance(records, Progress) or self._recorded > 0
-        if so_far is None:
+        if so_far is None or not (records or is_one_of_several):
             return records, reply
-        without_outcome = records or [NoOpRecord()]
-        if not (records or is_one_of_several):
-            return without_outcome, reply
         first, self._recorded = self._recorded, len(_results_of(so_far))
         added = _with_results(so_far, _results_of(so_far)[first:])
         if is_long(added, MAX_VALUES):
-            return without_outcome, reply
+            return records, reply
         encoded = zlib.compress(cbor2.dumps(to_wire(added)), 1)
         if len(encoded) > MAX_OUTCOME_BYTES:
-            return without_outcome, reply
+            return records, reply
         outcome = CommandOutcome(self._command_id, encoded, first, is_last=reply is not None)
         return [*records, NoOpRecord(outcome)], reply
 

@@ -97,7 +97,7 @@ async def test_another_command_for_the_same_topic_is_refused() -> None:
 
 
 async def test_a_deposed_controller_does_not_reply_that_nothing_is_to_do() -> None:
-    """Its image is outdated: the successor creates the topic before the deletion is sent again."""
+    """It refuses, so the sender repeats the deletion at the successor, which has the topic by then."""
     quorum, node = await with_broker()
     quorum.isolate(node)
     outdated = node.service.execute_once(DeleteTopics(("orders",)), FIRST)

@@ -16,7 +16,7 @@ from metadata.controller.controller import Deciding
 from metadata.controller.repeats import Attempt
 from metadata.image import MetadataImage
 from metadata.log import MetadataLog, ProposalOutcome
-from metadata.records import MetadataRecord
+from metadata.records import MetadataRecord, NoOpRecord
 
 MAX_RECORDS_PER_PROPOSAL = 2000
 MAX_BYTES_IN_LOG = 8 * 1024 * 1024
@@ -35,11 +35,16 @@ class DecidedCommand(msgspec.Struct, frozen=True):
     """None for a command that nobody repeats."""
 
     def step(self, image: MetadataImage) -> tuple[Sequence[MetadataRecord], Reply | None]:
-        """The next step's records, and the reply if the step is the last. Raises KafkaError."""
+        """The next step's records, and the reply if the step is the last. Raises KafkaError.
+
+        The reply to a numbered command waits for a commit, if only of an empty record. A deposed controller
+        cannot commit. It would otherwise reply from its old image, for example that an ACL is already gone.
+        """
         records = self.deciding.step(image)
         if self.attempt is None:
             return records, self.deciding.reply
-        return self.attempt.record(records, self.deciding.reply)
+        records, reply = self.attempt.record(records, self.deciding.reply)
+        return records if records or reply is None else [NoOpRecord()], reply
 
 
 class EncodedStep(msgspec.Struct, frozen=True):
