@@ -5,7 +5,8 @@ leads unless another has a better log (see `best_copy`).
 
 A broker that returns without the log has lost its copy (see `reported_logs`). The previous replica in the
 ranking is then next. Replicas that were never in the ISR come last, and not at all while a reassignment could
-remove a missing disk. If all copies are lost, any replica leads with an empty log.
+remove a missing disk. Nothing ranks those replicas among themselves, so the partition waits for all of them.
+If all copies are lost, any replica leads with an empty log.
 
 The logs of an unregistered broker are not lost, since the broker may rejoin. Neither are the logs in an
 offline log directory.
@@ -97,8 +98,11 @@ def last_copy(
     copies = with_copies(members, replicas, brokers)
     is_reassigned = partition.adding or partition.removing or tuple(replicas) != partition.replicas
     may_return = any(member.log_dirs != LOST for member in members)
-    if copies and is_reassigned and may_return and all(map(brokers.have_lost, members)):
-        return None  # an election could complete the reassignment, and remove a disk that is merely unmounted
+    if copies and all(map(brokers.have_lost, members)):
+        if is_reassigned and may_return:
+            return None  # an election could complete the move, and remove a disk that is merely unmounted
+        if not all(map(brokers.may_lead, copies)):
+            return None
     return next(filter(brokers.may_lead, copies[:1] or replicas), None)
 
 

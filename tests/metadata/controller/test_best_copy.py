@@ -139,6 +139,20 @@ def test_no_wait_ends_without_the_replica_that_was_in_sync_last(cluster):
     assert [report(cluster, each, "00", waited=2 * TIMEOUT) for each in (1, 2)] == [NO_LEADER, NO_LEADER]
 
 
+@pytest.mark.parametrize(("early", "late"), [(2, 3), (3, 2)])
+def test_replicas_that_were_never_in_sync_are_all_awaited_when_the_last_copy_is_lost(cluster, early, late):
+    cluster.has_equal_logs = False
+    cluster.fence(2, 3)
+    cluster.create("t", (1, 2, 3))
+    cluster.fence(1)
+    cluster.replace_disk(1)
+    start(cluster, 1, early)
+    for broker, epochs in ((1, ""), (early, "0")):
+        assert report(cluster, broker, epochs, waited=2 * TIMEOUT) == NO_LEADER
+    cluster.register(late)
+    assert report(cluster, late, "000") == late
+
+
 def test_an_unregistered_replica_is_not_awaited(cluster):
     all_die(cluster, 2)
     start(cluster, 1, 3)
