@@ -22,6 +22,8 @@ THROTTLED = (2.0, 10.0)
 REPLICATION_RATES = (500, 5_000, 50_000)
 CLEANER_RATES = (100, 2_000, 20_000)
 """Bytes per second."""
+CLEANER_RATE = "log.cleaner.io.max.bytes.per.second"
+THROTTLE_KEYS = ("leader.replication.throttled.rate", "follower.replication.throttled.rate", CLEANER_RATE)
 TOPICS = ("accounts", "orders", "copies", "__consumer_offsets", "__transaction_state")
 """The topics that the operator moves and throttles. No client deletes them."""
 
@@ -159,9 +161,7 @@ class OperatorFaults(Faults):
 
     def _throttle_cleaner(self) -> str | None:
         rate = str(self._rng.choice(CLEANER_RATES))
-        return self._configure_for_a_while(
-            "cleaner", {ALL_BROKERS: {"log.cleaner.io.max.bytes.per.second": rate}}
-        )
+        return self._configure_for_a_while("cleaner", {ALL_BROKERS: {CLEANER_RATE: rate}})
 
     def _configure_for_a_while(
         self, subject: str, changes: Mapping[ConfigTarget, Mapping[str, str]]

@@ -56,6 +56,7 @@ from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueCr
 from chaos.cluster.conditions import draw_rates, draw_shape, with_rare_clients, with_rare_faults, with_trial
 from chaos.cluster.directories import FailingDirectories, has_several_disks
 from chaos.cluster.faults import Faults
+from chaos.cluster.follow_ups import FollowUp, leftover_throttles, stranded_partitions
 from chaos.cluster.machines.disconnects import disconnect_node
 from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
@@ -96,6 +97,7 @@ WORKER = 60
 KEY_WRITER = 76
 OPERATOR = 78
 PROBER = 79
+FOLLOW_UP = 94
 TRIAL = "cut-trial"
 COLD_SHARE = 0.25
 """The share of the histories in which the page caches lack all but the newest records."""
@@ -185,6 +187,7 @@ class ClusterHistory:
             meets_corruption="damage-running" in self._rates.every,
         )
         self._clients: list[SimulatedClient] = []
+        self._following_up: FollowUp | None = None
 
     def _new_invariants(self) -> ReplicationInvariants:
         return ReplicationInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
@@ -506,7 +509,16 @@ class ClusterHistory:
                 raise ViolationError(
                     f"{CONVERGENCE_TIMEOUT} s after all faults were healed: {'; '.join(found)}"
                 )
+            self._follow_up()
             self._run_for(POLL_INTERVAL)
+
+    def _follow_up(self) -> None:
+        """Start the operator's client if the cluster needs it, unless that client is still at work."""
+        stranded = stranded_partitions(self.image, self.invariants, self._machines)
+        throttles = leftover_throttles(self.image)
+        if (stranded or throttles) and (self._following_up is None or self._following_up.done):
+            self._following_up = FollowUp(self._context, FOLLOW_UP, stranded, throttles)
+            self._following_up.start()
 
     def _check_epochs(self) -> None:
         for topic, index, partition in self.image.topics.partitions():

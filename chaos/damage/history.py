@@ -36,11 +36,10 @@ from chaos.damage.everywhere.history import EverywhereHistory
 from chaos.damage.founder import RevertedFounder
 from chaos.damage.invariants import DamageInvariants
 from chaos.damage.storage import DamageableStorage
-from chaos.damage.stranded import UncleanElector, stranded_partitions
 from chaos.judge.anomalies import Judgement
 from chaos.simulation.planting import Mutant
 from chaos.simulation.scenario import RANDOM, Scenario
-from kafkawire.aliases import PartitionName, TopicIdPartition
+from kafkawire.aliases import TopicIdPartition
 from kraft.server.broker.disks.log_repairs import LogRepairs
 from logstore.recovery.repair import RepairTooLarge
 from metadata.controller import brokers
@@ -61,7 +60,6 @@ SHORTER = 0.6
 """The share of a plan's length that a history takes. The faults are frequent, and the end is long."""
 NOTICED = 2.5
 """Seconds in which brokers notice a full disk."""
-ELECTOR = 94
 FIRST_READER = 95
 FIRST_WRITER = 96
 
@@ -153,13 +151,7 @@ class DamageHistory(ClusterHistory):
         def unsettled() -> list[str]:
             return [*self._missing(), *problems(self, self.invariants)]
 
-        def stranded() -> list[PartitionName]:
-            return stranded_partitions(self.image, self.invariants)
-
-        self._settle("all faults were healed", lambda: () if stranded() else unsettled())
-        if stranded():
-            UncleanElector(self._context, ELECTOR, stranded()).start()
-            self._settle("an unclean election", unsettled)
+        self._settle("all faults were healed", unsettled)
         writer = LastWriter(self._context, FIRST_WRITER)
         writer.start()
         self._await("a cluster with damaged files does not accept a record", 30.0, lambda: writer.done)
@@ -187,6 +179,7 @@ class DamageHistory(ClusterHistory):
         while found := list(dict.fromkeys(find())):
             if self.simulator.now >= deadline:
                 raise ViolationError(f"{CONVERGENCE_TIMEOUT} s after {since}: {'; '.join(found)}")
+            self._follow_up()
             self._run_for(POLL_INTERVAL)
 
 

@@ -33,7 +33,7 @@ from metadata.records import CommandId, CommandOutcome, MetadataRecord, NoOpReco
 from metadata.serde import decode_record, encode_record, from_wire, load_cbor, to_wire
 
 KEPT_FOR = 600.0
-"""Seconds for which a controller keeps an outcome. A sender repeats a command only while its client waits."""
+"""Seconds for which a controller keeps an outcome. A sender repeats a command only until its timeout."""
 MAX_COMMANDS: Final = 10_000
 MAX_BYTES: Final = 8 * 1024 * 1024
 """Limits of the outcomes that a controller keeps. The oldest commands are forgotten."""

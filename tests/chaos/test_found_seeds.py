@@ -21,6 +21,8 @@ FOUND = [
     ("mirrors", 44),  # the same, in a copy of such a batch
     ("cluster", 134),  # a follower kept an uncommitted batch just below its leader's log start
     ("cluster", 427),  # a repair gave the placeholder of deleted records the epoch 0
+    ("cluster", 214),  # of two replicas that were never in sync, only the first was awaited
+    ("windows", 129),  # a request that had timed out set a throttle again, after the operator had removed it
     ("windows", 174),  # a deposed controller replied that a topic did not exist
     ("mirrors", 2086849666),  # a promotion went ahead while a new coordinator did not know its role
     ("mirrors", 1931274355),  # a full disk ended an append, and the copy then named an earlier batch's epoch
