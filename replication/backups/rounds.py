@@ -183,14 +183,17 @@ def origins(image: MetadataImage) -> tuple[str, ...]:
     return tuple(url for url in dict.fromkeys(urls) if url != image.bucket.url)
 
 
-def adds_restored_log(image: MetadataImage, before: Catalog | None, catalog: Catalog) -> bool:
-    """Whether the catalog is the first with a remote log of a restored topic, and so a revival."""
+def added_restored_logs(
+    image: MetadataImage, before: Catalog | None, catalog: Catalog
+) -> dict[TopicIdPartition, RemoteLog]:
+    """The remote logs of restored topics that the catalog is the first to have. They make it a revival."""
+    added = {}
     for topic_id in (topic.topic_id.bytes for topic, _ in image.topics.restored()):
         for index, log in enumerate(catalog.topics[topic_id].partitions):
             earlier = before.remote_log((topic_id, index)) if before else None
             if log.end_offset and not (earlier and earlier.end_offset):
-                return True
-    return False
+                added[topic_id, index] = log
+    return added
 
 
 def lags(snapshot: SnapshotPoint) -> Steps[tuple[Lag, ...]]:

@@ -16,6 +16,10 @@ FOUND = [
     ("bucket", 132210907),  # the story awaited its first whole point while a broker could never upload
     ("bucket", 3097439018),  # the check took the range that a repair had copied for a compacted one
     ("bucket", 1847887633),  # the check counted the wait for deletion from before a late put
+    (
+        "bucket",
+        4095644681,
+    ),  # a restored topic needed a lost object, after its source was mended
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch

@@ -94,6 +94,21 @@ def test_damage_that_verify_has_found_outlasts_restarts_and_keeps_each_copy():
 
 
 @forked
+def test_a_restored_topic_that_needs_a_lost_object_is_damaged_although_its_source_is_mended():
+    scene = uploaded(1, ON_REQUEST | {"backup.retention.ms": "3600000"})
+    damaged_point = scene.cluster.image.bucket.next_number - 1
+    lose(scene, 2)
+    verify(scene, 1)
+    scene.world.run_for(0.5)
+    back_up(scene.cluster)
+    scene.world.overcome(lambda: problems(scene.cluster).splitlines(), 10)
+    through(scene, 1, backups.RESTORE_TOPIC, backups.RestoreTopic("tiered", "again", number=damaged_point))
+    scene.world.run_for(3)
+    through(scene, 1, backups.CREATE_BACKUP, backups.CreateBackup(despite_damage=True))
+    assert "again-0 is damaged at the offsets 2 to 2" in problems(scene.cluster)
+
+
+@forked
 def test_the_retention_of_a_plain_topic_waits_for_the_repair():
     scene = uploaded(1, ON_REQUEST, remote_storage_enable="false")
     lose(scene, 2)

@@ -6,7 +6,7 @@ a download shows a changed bit, so a scan can also download a range of the backu
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Container
+from collections.abc import AsyncGenerator, Container, Mapping
 from contextlib import aclosing
 from uuid import UUID
 
@@ -64,9 +64,30 @@ async def scan_objects(
     async for key in in_turns(keys, access.base.clock):
         # A scan may take long, and meanwhile the objects of its first catalog may expire.
         log = (access.catalog or catalog).remote_log(key)
-        faults = [] if log is None else await scan.check_log(key, log)
-        if faults:
-            yield [BucketDamage(UUID(bytes=key[0]), key[1], *fault) for fault in faults]
+        if log is not None and (findings := await scan.check_log(key, log)):
+            yield findings
+
+
+async def scan_restored_logs(
+    access: BucketAccess, logs: Mapping[TopicIdPartition, RemoteLog], number: int
+) -> None:
+    """Report the damage of those logs of the coming catalog `number` that share the objects of another topic.
+
+    A tiered topic that is restored alone takes over the objects of an older point, unread. The known damage
+    of these objects is listed under the source's id, and ends when the source has been uploaded again.
+    """
+    sharing = {
+        topic.topic_id.bytes
+        for topic, restored in access.image.topics.restored()
+        if restored.needs_objects and restored.source_topic_id != topic.topic_id
+    }
+    keys = [key for key in logs if key[0] in sharing]
+    if not keys:
+        return
+    suspects = {entry.object_name for entry in access.damage.entries}
+    scan = _Scan(access, await _list_sizes(access), number, range(0), suspects)
+    async for key in in_turns(keys, access.base.clock):
+        access.damage.report(await scan.check_log(key, logs[key]))
 
 
 async def _list_sizes(access: BucketAccess) -> dict[str, int]:
@@ -78,7 +99,7 @@ async def _list_sizes(access: BucketAccess) -> dict[str, int]:
 
 
 class _Scan:
-    """`sizes` is a listing that began after the commit of the catalog `listed_number`."""
+    """`sizes` is a listing that began after the uploads for the catalog `listed_number`."""
 
     def __init__(
         self,
@@ -95,7 +116,7 @@ class _Scan:
         self._suspects = suspects
         self._position = 0
 
-    async def check_log(self, key: TopicIdPartition, log: RemoteLog) -> list[Fault]:
+    async def check_log(self, key: TopicIdPartition, log: RemoteLog) -> list[BucketDamage]:
         read, faults = _reader(self._access, key), []
         async with aclosing(pieces_of_log(log, read)) as pieces:
             async for piece in pieces:
@@ -103,7 +124,7 @@ class _Scan:
                 self._position += piece.span.size if piece.span else 0
                 if is_sampled or piece.page_fault or any(map(self._looks_bad, piece.extents)):
                     faults += await check_piece(piece, read, self._access.image.bucket.catalog)
-        return faults
+        return [BucketDamage(UUID(bytes=key[0]), key[1], *fault) for fault in faults]
 
     def _looks_bad(self, extent: Extent) -> bool:
         """Whether the extent needs a read. Only the read decides, since objects may move during a listing."""

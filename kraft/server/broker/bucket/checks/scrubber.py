@@ -3,6 +3,7 @@
 - The backup coordinator scans once in `backup.verify.interval.ms`, and downloads `backup.verify.bytes`.
 - Any broker scans after one of its reads has met a bad object, which other partitions may share.
 - Any broker scans for a few seconds when a person asks whether the backup is healthy.
+- A round scans the logs that a restored topic takes over; see `scan_restored_logs`.
 """
 
 from __future__ import annotations

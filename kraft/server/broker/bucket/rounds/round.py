@@ -22,6 +22,7 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
+from kraft.server.broker.bucket.checks.scanning import scan_restored_logs
 from kraft.server.broker.bucket.rounds.announcing import announce
 from kraft.server.broker.bucket.rounds.authority import authority_to_save
 from kraft.server.broker.bucket.rounds.calls import (
@@ -335,6 +336,8 @@ class RoundRunner:
         )
         catalog = replace(catalog, authority=await authority_to_save(access, before))
         catalog = replace(catalog, repacked_ms=self._repacking.repacked_ms(before, name.time_ms))
+        restored_logs = rounds.added_restored_logs(image, before, catalog)
+        await scan_restored_logs(access, restored_logs, name.number)
         store = await access.store()
         async with self._room.storing(catalog):
             catalog, data = await self._encode(catalog, before, image)
@@ -342,9 +345,7 @@ class RoundRunner:
         # exception is a revival, whose objects expiry looks up separately.
         skips_numbers = name.number != expected
         follows_earlier_catalog = before is not None and str(before.name) != image.bucket.catalog
-        is_revival = (
-            rounds.adds_restored_log(image, before, catalog) or skips_numbers or follows_earlier_catalog
-        )
+        is_revival = bool(restored_logs) or skips_numbers or follows_earlier_catalog
         commit = CommitCatalog(
             expected=expected,
             catalog=str(name),
