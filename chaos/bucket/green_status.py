@@ -27,6 +27,8 @@ from kraft.client.cluster import ClusterClient
 from replication.backups.names import data_number
 
 LOOKS_AT_A_LOSS = 4
+LONGEST_SCAN = 3.0
+"""Seconds. The interval counts from the end of a scan, and a scan misses a loss after its listing."""
 
 
 def check_status(own: JudgedCluster, status: BackupStatus, known_losses: Collection[str] = ()) -> None:
@@ -118,5 +120,8 @@ def check_unannounced_loss(own: JudgedCluster) -> None:
 
     if LOSES_OBJECT in own.rates.every and _lose_an_object(own, own.world.stores.rng.random()):
         own.world.run_for(2 * VERIFY_EVERY)
-        check_status(own, own.do(status), own.world.stores.lost)
+        if not problem_lines((seen := own.do(status)).problems):
+            own.world.run_for(2 * LONGEST_SCAN - VERIFY_EVERY)  # in all, one interval between two scans
+            seen = own.do(status)
+        check_status(own, seen, own.world.stores.lost)
         put_back(own)
