@@ -55,7 +55,8 @@ def needs_renewal(view: LogView, remote: RemoteLog, *, is_old: bool) -> bool:
     if not view.is_compacted or has_tiered_records(view):
         return False
     is_oversized = remote.size > 2 * view.size + RENEWAL_SLACK
-    return remote.renewal is not None or is_oversized or (is_old and _was_cleaned_since(view, remote))
+    has_removed_records = _was_cleaned_since(view, remote) or _is_larger_than_its_range(view, remote)
+    return remote.renewal is not None or is_oversized or (is_old and has_removed_records)
 
 
 def needs_last_renewal(view: LogView, remote: RemoteLog) -> bool:
@@ -89,6 +90,16 @@ def _was_cleaned_since(view: LogView, remote: RemoteLog) -> bool:
         epoch == view.latest_epoch and view.purge_count > purge_count
     )
     return has_purged or view.compacted_to > remote.began.compacted_to
+
+
+def _is_larger_than_its_range(view: LogView, remote: RemoteLog) -> bool:
+    """Whether the copy has more bytes than a local log with all of its offsets.
+
+    This shows a cleaning that the leader knows nothing of, because it has copied a log that was clean.
+    """
+    if not remote.spans or remote.size <= view.size:
+        return False
+    return view.first_segment_offset <= remote.spans[0].base_offset and remote.end_offset <= view.end_offset
 
 
 def is_current(view: LogView, remote: RemoteLog, start: int, end: int) -> bool:

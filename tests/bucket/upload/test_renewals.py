@@ -76,6 +76,19 @@ def test_a_renewal_reuses_nothing_of_a_damaged_copy(broker):
     assert broker.has_copy(replica)
 
 
+@pytest.mark.usefixtures("old_copies")
+def test_a_leader_that_has_only_copied_a_clean_log_renews_the_older_copy_once(broker):
+    replica = broker.host(COMPACTED)
+    write(replica, b"person", SECRET)
+    write(replica, b"person", b"another address")
+    assert broker.round()
+    compact(replica)
+    replica.log.compaction.cleaned_to = 0  # as in a replica that has fetched these batches
+    assert broker.round()
+    assert SECRET not in broker.store.batches(replica.log.remote)
+    assert not broker.uploader.has_work(replica)
+
+
 @pytest.mark.parametrize("event", ["none", "lost checkpoint", "new leader", "compacted late"])
 def test_no_replica_offloads_while_the_bucket_has_an_erased_value(broker, event):
     config = replace(COMPACTED, cleanup_policy="delete") if event == "compacted late" else COMPACTED
