@@ -55,8 +55,8 @@ def needs_renewal(view: LogView, remote: RemoteLog, *, is_old: bool) -> bool:
     if not view.is_compacted or has_tiered_records(view):
         return False
     is_oversized = remote.size > 2 * view.size + RENEWAL_SLACK
-    has_removed_records = _was_cleaned_since(view, remote) or _is_larger_than_its_range(view, remote)
-    return remote.renewal is not None or is_oversized or (is_old and has_removed_records)
+    is_due = is_old and (_was_cleaned_since(view, remote) or _is_larger_than_its_range(view, remote))
+    return remote.renewal is not None or is_oversized or is_due
 
 
 def needs_last_renewal(view: LogView, remote: RemoteLog) -> bool:
