@@ -6,6 +6,7 @@ import math
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import NamedTuple
 
 from chaos.cluster.checks.convergence import StoredRecord, stored_records, visible_batches, wrong_keys
@@ -132,6 +133,10 @@ class PartitionLedger:
     """The highest log start of a committed catalog."""
     first_led: Instant = NEVER
     """Before its first leader, no high watermark has passed the batches of a restored partition."""
+    newest_epoch: int = 0
+    """The highest epoch in which a leader has taken office."""
+    of_late_leaders: dict[int, Branch] = field(default_factory=dict)
+    """By epoch, the branches of leaders that took office after a successor, as after a pause."""
 
     @property
     def last(self) -> Branch:
@@ -168,7 +173,7 @@ class PartitionLedger:
         """The highest log start that DeleteRecords or the topic's retention explains."""
         age, size = (int(self.configs.get(key, 1 << 62)) for key in ("retention.ms", "retention.bytes"))
         start = self.trimmed
-        for branch in self.branches:
+        for branch in (*self.branches, *self.of_late_leaders.values()):
             entries = branch.entries[branch.count_below(self.trimmed) :]
             left = sum(len(entry.content) for entry in entries) + UNCOMMITTED_BYTES
             for header, content, _ in entries:
@@ -228,19 +233,26 @@ class PartitionLedger:
         if not self.may_fork:
             if is_current and log.end_offset < last.end:
                 raise ViolationError(f"{last.end} is committed, and the new leader is {leader!r}")
+        elif leader.leader_epoch < self.newest_epoch:
+            if leader.leader_epoch not in self.of_late_leaders:
+                branch = Branch(self._shared_with(log), leader.leader_epoch, replaced=now)
+                self.of_late_leaders[leader.leader_epoch] = branch
         elif all(entry.header.partition_leader_epoch < leader.leader_epoch for entry in last.entries[-1:]):
-            shared = max(
-                (Branch(earlier.shared_with(log)) for earlier in reversed(self.branches)),
-                key=lambda candidate: candidate.end,
-            ).entries
+            shared = self._shared_with(log)
             if shared != last.entries and leader.leader_epoch > last.first_epoch:
                 last.replaced, self.catalog_start = now, 0
                 self.may_have_gaps |= shared != last.entries[: len(shared)]
                 self.branches.append(Branch(shared, leader.leader_epoch))
+        self.newest_epoch = max(self.newest_epoch, leader.leader_epoch)
+
+    def _shared_with(self, log: Log) -> list[Entry]:
+        """The longest beginning of any branch that a log has too."""
+        known = (*reversed(self.branches), *self.of_late_leaders.values())
+        return max((Branch(branch.shared_with(log)) for branch in known), key=attrgetter("end")).entries
 
     def committed(self, leader: LocalReplica, now: Instant) -> list[Entry]:
         """Take the new batches below a leader's high watermark."""
-        branch = next(
+        branch = self.of_late_leaders.get(leader.leader_epoch) or next(
             earlier for earlier in reversed(self.branches) if earlier.first_epoch <= leader.leader_epoch
         )
         batches = local_batches(leader.log, branch.end, leader.high_watermark)
