@@ -5,7 +5,8 @@ however many there are. The objects of failed rounds go by the same rule.
 
 The exception is a *revival*. Suppose that a tiered topic is deleted after catalog 7, and restored before
 catalog 20. Catalog 20 then needs objects that catalogs 8 to 19 lack. The controller lists each such catalog
-in `BucketRecord.revivals`, and expiry reads these catalogs too.
+in `BucketRecord.revivals`, and expiry reads these catalogs too. It also reads each catalog that may never
+have been committed: see `lineage.without_successor`.
 """
 
 from __future__ import annotations

@@ -54,6 +54,17 @@ def after_gaps(names: Sequence[CatalogName], oldest: int) -> list[CatalogName]:
     return [name for name in names if name.number > oldest and name.token[:_DIGITS] not in marks]
 
 
+def without_successor(names: Sequence[CatalogName]) -> list[CatalogName]:
+    """The catalogs, apart from kept copies, that the listing does not show to have been committed.
+
+    The controller learns of a revival from its commit. A failed attempt may be a revival too, and a restore
+    may choose it, so expiry must read these catalogs.
+    """
+    originals = [name for name in names if not name.kept_as]
+    marks = {name.token[:_DIGITS] for name in originals}
+    return [name for name in originals if _mark(str(name)) not in marks]
+
+
 def is_overtaken(names: Sequence[CatalogName], bucket: BucketRecord) -> bool:
     """Whether the catalogs beyond the committed catalog are another copy's. `names` has them, sorted."""
     if (committed := CatalogName.parse(bucket.catalog)) is None:

@@ -22,6 +22,8 @@ FOUND = [
     ),  # a restored topic needed a lost object, after its source was mended
     ("bucket", 1609307213),  # the check left no time for the scans themselves, only for their interval
     ("bucket", 1609307499),  # a leader that had copied a clean log never renewed the bucket's older copy
+    ("bucket", 1917819298),  # expiry deleted an old object of a revival that was stored and never committed
+    ("bucket", 1917820834),  # the check took a paused leader's log for the newest, after its successor's
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch

@@ -104,6 +104,8 @@ class RoundRunner:
         """Whether the last catalog was written while a clone was seen, so that the two histories differ."""
         self._least_number = 0
         """The first number beyond the catalogs of a clone."""
+        self._failed_number: int | None = None
+        """The number of the last catalog that was announced and not committed. The store may have it."""
         self.problems: dict[str, str] = {}
         """The last round's lines, by subject."""
         self.absences: dict[str, str] = {}
@@ -135,6 +137,8 @@ class RoundRunner:
         snapshot = await finish(judge(image, notes, held=notes.keys()))
         has_backlog = False
         number = image.bucket.next_number
+        if image.bucket.announced:
+            self._failed_number = max(number, self._least_number)
         has_work = has_uploads or self._repacking.has_work
         if before is None or has_work or await self._needs_successor(before, number, snapshot):
             snapshot, time_ms = await self._take_snapshot(notes, image.offset)
@@ -155,8 +159,12 @@ class RoundRunner:
         is_used_by_kept_point = number <= self._repacking.used_number
         # If this cluster stayed idle, the clone's catalogs would look like its successors after a restart.
         must_leave_clone = self._guard.sees_clone and not self._has_left_clone
+        # A restore would take a failed attempt, whose changes may have been undone since. So a later catalog
+        # takes the attempt's number. The attempt can expire only once a further catalog has a higher number.
+        follows_failed_attempt = self._failed_number is not None and number <= self._failed_number + 1
         if (
             is_below_clone
+            or follows_failed_attempt
             or must_leave_clone
             or is_used_by_kept_point
             or rounds.is_newly_whole(snapshot, before)
@@ -356,7 +364,7 @@ class RoundRunner:
         )
         _check_left_out(await announce(self._calls, image, commit), topics)
         async with self._room.storing(catalog):
-            await access.late_puts.put_catalog(store, name, data)
+            await access.late_puts.put_catalog(store, name, data, revives=commit.revives)
         _check_left_out(access.image, topics)
         self._room.stored(name)
         access.offer(catalog)

@@ -161,5 +161,5 @@ async def _commit(
     )
     store = await access.store()
     await announce(calls, image, commit)
-    await access.late_puts.put_catalog(store, name, data)
+    await access.late_puts.put_catalog(store, name, data, revives=commit.revives)
     await calls.command(commit)

@@ -30,7 +30,7 @@ from replication.backups.expiry import (
     plan_expiry,
 )
 from replication.backups.kept_points import released_points
-from replication.backups.lineage import after_gaps, has_fork
+from replication.backups.lineage import after_gaps, has_fork, without_successor
 from replication.backups.names import DATA, CatalogName
 
 NAMES_PER_DELETE: Final = 1000
@@ -123,7 +123,9 @@ class Expiry:
             )
             # The kept points are listed after the commit: see `keeping`.
             listed, kept = await self._list_points(store)
-            reached |= await self._reached(store, sorted(map(str, kept)), known_pages)
+            unconfirmed = await asyncio.to_thread(without_successor, listed)
+            attempts = {str(name) for name in unconfirmed if name.number > plan.oldest}.difference(roots)
+            reached |= await self._reached(store, sorted(attempts.union(map(str, kept))), known_pages)
             check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
             await _delete(store, plan, reached, check)
             await self._tables.run(store, image, (*roots, *map(str, kept)), listed)
