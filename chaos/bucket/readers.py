@@ -28,6 +28,9 @@ SIZES = (1, 400, 1 << 20, 1 << 20)
 class Auditor(RepeatingClient):
     """Reads from the log starts and from random offsets, amid faults. Methods raise ViolationError."""
 
+    _was_futile = False
+    """Whether the last fetch has returned nothing at once."""
+
     def names(self) -> list[PartitionName]:
         """The partitions of the clients' topics that keep their ids."""
         return [name for name in self.own.partitions() if name[0] not in (*INTERNAL_TOPICS, SCRATCH)]
@@ -78,8 +81,10 @@ class Auditor(RepeatingClient):
             raise ViolationError(problem)
         is_immediate = self.now - began < WAIT / 2
         has_nothing = all(_must_wait(result, positions[name]) for name, result in found.items())
-        if is_immediate and found and has_nothing:
-            raise ViolationError(f"a fetch of {positions} returns nothing at once, so clients would spin")
+        # One such response is no spin: an error ends the wait, and may be over at the partition's next read.
+        was_futile, self._was_futile = self._was_futile, is_immediate and bool(found) and has_nothing
+        if was_futile and self._was_futile:
+            raise ViolationError(f"two fetches of {positions} return nothing at once, so clients would spin")
         for name, result in found.items():
             self._check_error(name, positions[name], ErrorCode.of(result.error_code))
             if batches[name]:
