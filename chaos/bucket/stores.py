@@ -70,7 +70,7 @@ class Stores:
         """The bytes that each prefix takes, if they are limited."""
         self.bytes_in_flight = 0
         self.last_late_effect_at = 0.0
-        """When the last change takes effect that a fault has delayed. That may be after the fault's end."""
+        """When the last change or failure comes that a fault has delayed, maybe beyond its own end."""
         self.met = Counter[str]()
         """The requests that have met each kind of trouble."""
         self.writers: dict[str, set[int]] = {}
@@ -104,6 +104,10 @@ class Stores:
         ]
         self.met.update(f"requests under {trouble.value}" for trouble in found)
         return found
+
+    def note_late_effect(self, at: float) -> None:
+        """See `last_late_effect_at`."""
+        self.last_late_effect_at = max(self.last_late_effect_at, at)
 
     def store(self, url: str, name: str, data: bytes) -> None:
         """The effect of a put. Raises ViolationError, also for the name of a deleted object."""
@@ -203,7 +207,9 @@ class _NodeStore:
     async def _admit(self) -> Sequence[Trouble]:
         troubles = self._stores.troubles(self._node_id)
         if Trouble.AWAY in troubles:
-            await asyncio.sleep(self._stores.rng.choice((TIMEOUT / 20, TIMEOUT)))
+            wait = self._stores.rng.choice((TIMEOUT / 20, TIMEOUT))
+            self._stores.note_late_effect(self._stores.simulator.now + wait)
+            await asyncio.sleep(wait)
             raise BucketError(f"{self.url} cannot be reached")
         if Trouble.THROTTLES in troubles:
             await asyncio.sleep(10 * self._latency(()))
@@ -216,7 +222,7 @@ class _NodeStore:
         delay = stores.rng.uniform(*LATE) if Trouble.LATE in troubles else 0.0
         effect_at = stores.simulator.now + latency + delay
         if delay:
-            stores.last_late_effect_at = max(stores.last_late_effect_at, effect_at)
+            stores.note_late_effect(effect_at)
         stores.simulator.call_at(effect_at, effect)
         await self._reply((*troubles, Trouble.LOSES_REPLIES) if delay else troubles, latency)
 
