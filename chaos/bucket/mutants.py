@@ -326,7 +326,10 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "compacted-records-stay": Mutant(
         "a compacted log is uploaded anew only when its copy has twice the local size",
-        ((basis, "_was_cleaned_since", lambda *_args: False),),
+        tuple(
+            (basis, sign, lambda *_args: False)
+            for sign in ("_was_cleaned_since", "_is_larger_than_its_range")
+        ),
         small_story(workloads=(ACCOUNTS,), length=0.4),
     ),
     "full-bucket-stays-full": Mutant(
