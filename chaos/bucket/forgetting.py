@@ -11,6 +11,7 @@ from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.ledger import local_batches
 from chaos.cluster.checks.convergence import stored_records
 from chaos.cluster.checks.invariants import ViolationError
+from kraft.server.broker.bucket.upload import uploader
 from replication.backups.expiry import deletion_wait_ms, undisturbed_forgetting_ms
 
 WORK_INTERVALS = 8
@@ -22,12 +23,14 @@ class ForgettingJudge:
     """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket.
 
     The bound's wait for a new coordinator is granted only from `healed_at` on, the end of the faults and
-    of their late effects.
+    of their late effects. The bound excludes the time of a renewal, which depends on the size of the log, so
+    each round that continues a renewal adds an interval. The history's own patience ends an endless renewal.
     """
 
     def __init__(self, healed_at: float) -> None:
         self._healed_at = healed_at
         self._overdue_at: dict[str, float] = {}
+        self._seen_catalogs = 0
 
     def unforgotten(self, own: JudgedCluster) -> Iterator[str]:
         """Removed records that the bucket still has. Raises ViolationError for one beyond its bound."""
@@ -41,6 +44,8 @@ class ForgettingJudge:
         )
         if _is_hindered(own):
             self._overdue_at.clear()
+        renewing = self._new_rounds_of_renewals(own) * setup.backup_interval
+        self._overdue_at = {place: at + renewing for place, at in self._overdue_at.items()}
         stored = b"".join(own.store.objects.values())
         remaining = [place for value, place in _removed_values(own).items() if value in stored]
         for place in remaining:
@@ -49,6 +54,18 @@ class ForgettingJudge:
                     f"{place} was removed over {allowed:g} s ago, and is still in the bucket"
                 )
         return (f"{place} was removed, and is still in the bucket" for place in remaining)
+
+    def _new_rounds_of_renewals(self, own: JudgedCluster) -> int:
+        """The number of catalogs since the last call that have an unfinished renewal."""
+        new, self._seen_catalogs = own.catalogs.committed[self._seen_catalogs :], len(own.catalogs.committed)
+        return sum(any(copy.remote.renewal for copy in judged.copies.values()) for judged in new)
+
+
+def renewal_seconds(own: JudgedCluster) -> float:
+    """The time of one renewal of all compacted logs, at the few bytes that a simulated round may renew."""
+    copies = own.catalogs.committed[-1].copies.values() if own.catalogs.committed else ()
+    size = sum(copy.remote.size for copy in copies if copy.ledger.was_compacted)
+    return size / uploader.RENEWED_BYTES * own.setup.backup_interval
 
 
 def _is_hindered(own: JudgedCluster) -> bool:

@@ -29,7 +29,7 @@ from chaos.bucket.conditions import (
     TIERED,
     draw_setup,
 )
-from chaos.bucket.forgetting import ForgettingJudge
+from chaos.bucket.forgetting import ForgettingJudge, renewal_seconds
 from chaos.bucket.judged_cluster import JudgedCluster, watching
 from chaos.bucket.readers import Auditor, LastAuditor
 from chaos.bucket.stores import StoreFault, Trouble
@@ -312,7 +312,8 @@ class BucketHistory:
             verdicts.unexpired,
             verdicts.unrecovered,
         )
-        self._await(lambda: chain.from_iterable(verdict(own) for verdict in wanted))
+        patience = PATIENCE + 2 * renewal_seconds(own)  # a renewal that began before a cleaning is repeated
+        self._await(lambda: chain.from_iterable(verdict(own) for verdict in wanted), patience)
         own.check_disks()
         if EVENTS in self._setup.workloads:
             self._world.start(reader := trials.ColdReader(own))
@@ -345,13 +346,13 @@ class BucketHistory:
     def _until(self, complaint: str, is_true: Callable[[], object]) -> None:
         self._await(lambda: () if is_true() else (complaint,))
 
-    def _await(self, obstacles: Callable[[], Iterable[str]]) -> None:
+    def _await(self, obstacles: Callable[[], Iterable[str]], patience: float = PATIENCE) -> None:
         world, since = self._world, self._world.simulator.now
         while self._is_stormy and any(obstacles()):
             world.run_for(POLL_INTERVAL)
             if world.simulator.now - since > STORMY_WAIT:
                 self._heal()
-        world.overcome(obstacles, PATIENCE)
+        world.overcome(obstacles, patience)
 
 
 def _require(problems: Iterable[str]) -> None:
