@@ -12,6 +12,7 @@ from chaos.cluster.checks.known_logs import KnownBatch, peek
 from coordinator.group.formats import OffsetKey, decode_key, decode_offset
 from coordinator.group.mirrored_offsets import MIRRORED
 from kafkawire.aliases import PartitionName
+from kafkawire.private.mirrors import MirrorState
 from logstore.log import Log
 from metadata.image import CONSUMER_OFFSETS, MetadataImage
 from replication.partition import LocalReplica
@@ -126,7 +127,9 @@ class Ledger:
             raise ViolationError(f"{key} has moved, and was set from {self.offsets[key]} to {offset}")
         if is_copied and offset > end:
             raise ViolationError(f"{key} was set to {offset}, and the copy ends at {end}")
-        if not is_copied and self._image.topics.by_name[key.topic].mirrored is not None:
+        mirrored = self._image.topics.by_name[key.topic].mirrored
+        is_copy = mirrored is not None and mirrored.state is not MirrorState.PREPARING
+        if is_copy and not is_copied:
             self.moved.add(key)
         self.offsets[key] = offset
 
