@@ -550,6 +550,8 @@ class MirroredTopicRecord(msgspec.Struct, frozen=True):
     """The log starts above 0 at the promotion. Since level 12."""
     missed_tombstones: tuple[int, ...] = ()
     """The partitions that may keep keys which the source has deleted. Since level 12."""
+    stop_ends: Mapping[int, tuple[int, int]] = {}
+    """The epoch of each promoting leader, and the end of its log with the markers. Since level 17."""
 
 
 class BucketDamage(msgspec.Struct, frozen=True):

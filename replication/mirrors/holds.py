@@ -8,7 +8,7 @@ from logstore.log import Origin
 from metadata.image import PartitionImage
 from replication.holds import Hold
 from replication.leader import LeaderRole
-from replication.mirrors.promoted import forget_copied_producers, promoted_start
+from replication.mirrors.promoted import forget_copied_producers, promoted_start, start_of_late_copies
 from replication.mirrors.rules import due_truncation, read_only_error, takes_markers
 from replication.partition import LocalReplica
 
@@ -31,7 +31,7 @@ class _Mirror(Hold[LocalReplica]):
         return replica.log.start_offset  # the log start follows the source's
 
     def prepare_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
-        if not _begin_at_promoted_start(replica, image):
+        if not _adopt_promoted_range(replica, image):
             return False
         offset = due_truncation(replica.settings.mirrored, replica.index, replica.log, image.leader_epoch)
         return offset is None or replica.truncate_between_epochs(offset) is None
@@ -47,7 +47,7 @@ class _PromotedMirror(Hold[LocalReplica]):
     """Keeps the former source's transactions and producers from disturbing ours (see `promoted`)."""
 
     def prepare_role(self, replica: LocalReplica, image: PartitionImage) -> bool:
-        return _begin_at_promoted_start(replica, image)
+        return _adopt_promoted_range(replica, image)
 
     def configured(self, replica: LocalReplica) -> None:
         forget_deleted_transactions(replica)
@@ -63,14 +63,19 @@ MIRROR: Final = _Mirror("mirror")
 PROMOTED_MIRROR: Final = _PromotedMirror("promoted mirror")
 
 
-def _begin_at_promoted_start(replica: LocalReplica, image: PartitionImage) -> bool:
-    """Let an elected replica delete the records that the promoting leader had deleted.
+def _adopt_promoted_range(replica: LocalReplica, image: PartitionImage) -> bool:
+    """Let an elected replica remove the copies that the promoting leader had deleted, or never had.
 
     Returns False if a busy log has put that off. An elected replica waits for a queued log start anyway.
     """
     is_elected = image.leader == replica.local_id and not isinstance(replica.role, LeaderRole)
     start, log = promoted_start(replica.settings, replica.index), replica.log
-    if not is_elected or start <= log.requested_start:
+    if not is_elected:
+        return True
+    end = start_of_late_copies(replica.settings, replica.index, log)
+    if end is not None and replica.truncate_between_epochs(end) is not None:
+        return False
+    if start <= log.requested_start:
         return True
     if start <= log.end_offset:
         replica.delete_before(start)

@@ -15,10 +15,16 @@ replica outside the ISR may still have those records. As leader, that replica wo
 open for ever. So the metadata keep the log start of the promotion, and each later leader begins there.
 After an unclean election, the leader's log may end before that start. Such a leader begins there with an
 empty log. Its new records would otherwise get offsets that the next leader deletes.
+
+**The log end.** A replica outside the ISR may also have copies beyond the promoting leader's log, which were
+never committed. After a crash of all replicas it has the longest log, and is elected. A transaction in those
+copies would never get a marker. So the metadata keep the promoting leader's epoch and log end too, and a
+later leader whose log has not reached that epoch truncates its log there, as a follower would have.
 """
 
 from __future__ import annotations
 
+from logstore.log import Log
 from logstore.producers.producers import NO_EPOCH, ProducerStates
 from metadata.records import MirroredTopicRecord
 from replication.settings import ReplicationSettings
@@ -28,6 +34,19 @@ def promoted_start(settings: ReplicationSettings, index: int) -> int:
     """The log start of the leader that promoted the partition; 0 if there was no such leader."""
     state = settings.mirrored or settings.promotion
     return 0 if state is None else state.stop_starts.get(index, 0)
+
+
+def start_of_late_copies(settings: ReplicationSettings, index: int, log: Log) -> int | None:
+    """The offset from which a log has copies that the promoting leader lacked, if it can be cut there."""
+    state = settings.mirrored or settings.promotion
+    if state is None or index not in state.stop_ends:
+        return None
+    epoch, end = state.stop_ends[index]
+    has_late_copies = 0 <= log.latest_epoch < epoch and end < log.end_offset
+    # Any other truncation would empty the log: see `LocalReplica.truncate_between_epochs`.
+    lowest_cut = max(log.start_offset + 1, log.local_start_offset, log.compaction.compacted_to)
+    keeps_promoted_records = end >= lowest_cut or end == promoted_start(settings, index)
+    return end if has_late_copies and keeps_promoted_records else None
 
 
 def forget_copied_producers(producers: ProducerStates, promotion: MirroredTopicRecord, index: int) -> None:

@@ -28,6 +28,7 @@ FOUND = [
     ("bucket", 1803123726),  # the check counted from the fault's end, while a request still hung in it
     ("bucket", 1803127568),  # the check gave a renewal eight rounds, whatever the size of its log
     ("mirrors", 861175967),  # the check took a commit from before a failback's truncation for a moved group
+    ("mirrors", 861176478),  # an elected replica brought back copies from beyond the promotion's end
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch

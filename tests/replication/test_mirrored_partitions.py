@@ -356,3 +356,35 @@ def test_a_mirror_of_schemas_needs_their_level():
     command = SaveMirror("old", MirrorSettings(schemas=True), MirrorSource("a:1"), "a")
     with pytest.raises(KafkaError, match="version 10"):
         saved_mirror(MetadataImage(features={CLUSTER_VERSION: Level.MIRRORS}), "b", command)
+
+
+def promoted_without_its_first_leader(committed):
+    """Broker 1 is fenced, and has an open transaction that its followers have never copied."""
+    bench = Mirrored(unclean_leader_election_enable="true")
+    bench.answer(b"".join(batch(offset, b"a") for offset in range(committed)), end=committed)
+    bench.replicate()
+    bench.answer(batch(committed, b"late", transactional=True, **PRODUCER), end=committed + 1)
+    bench.fail_over()
+    bench.order(StopMirrorTopics("old"))
+    bench.report(stop_offset=bench.stop(), log_end=bench.replica.log.end_offset)
+    return bench
+
+
+@pytest.mark.parametrize("committed", [0, 2])
+def test_an_unclean_election_brings_back_no_copy_from_beyond_the_promotion(committed):
+    bench = promoted_without_its_first_leader(committed)
+    bench.fence(2, 3)
+    bench.unfence(1)
+    bench.apply_metadata()
+    assert bench.partition(1).leads()
+    assert (bench.offsets(1), bench.partition(1).log.first_undecided()) == ([*range(committed)], None)
+
+
+def test_a_later_leader_keeps_the_records_after_a_promotion():
+    bench = promoted_without_its_first_leader(2)
+    bench.produce(2, b"own")
+    bench.replicate()
+    bench.fence(2)
+    bench.apply_metadata()
+    assert bench.partition(3).leads()
+    assert bench.offsets(3) == [0, 1, 2]

@@ -73,7 +73,8 @@ class StopMirrorTopics(msgspec.Struct, frozen=True):
 class PartitionReport(msgspec.Struct, frozen=True):
     """A leader has committed the markers of a promotion at `stop_offset`, or has met a lasting `failure`.
 
-    `log_start` belongs to a `stop_offset`, and is 0 below level 12.
+    `log_start` and `log_end` belong to a `stop_offset`. The first is 0 below level 12, and the second is None
+    below level 17.
     """
 
     topic_id: UUID
@@ -82,6 +83,7 @@ class PartitionReport(msgspec.Struct, frozen=True):
     stop_offset: int | None = None
     failure: ProblemKind | None = None
     log_start: int = 0
+    log_end: int | None = None
 
 
 class ReportMirrorPartitions(msgspec.Struct, frozen=True):

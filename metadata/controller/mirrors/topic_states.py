@@ -212,12 +212,14 @@ def _with_stop_offsets(
     image: MetadataImage, state: MirroredTopicRecord, reports: Sequence[PartitionReport]
 ) -> MirroredTopicRecord:
     """The topic is promoted with the stop offset of its last partition."""
-    offsets, starts = dict(state.stop_offsets), dict(state.stop_starts)
+    offsets, starts, ends = dict(state.stop_offsets), dict(state.stop_starts), dict(state.stop_ends)
     for report in reports:
         if report.stop_offset is not None:
             offsets[report.partition] = report.stop_offset
             if report.log_start:
                 starts[report.partition] = report.log_start
-    state = replace(state, stop_offsets=offsets, stop_starts=starts)
+            if report.log_end is not None:
+                ends[report.partition] = report.leader_epoch, report.log_end
+    state = replace(state, stop_offsets=offsets, stop_starts=starts, stop_ends=ends)
     is_done = len(offsets) == len(image.topics.by_id[state.topic_id].partitions)
     return replace(state, state=MirrorState.STOPPED, cuts={}) if is_done else state

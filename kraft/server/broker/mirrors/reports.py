@@ -7,6 +7,8 @@ from contextlib import suppress
 from typing import Final
 from uuid import UUID
 
+from msgspec.structs import replace
+
 from kafkawire.errors import KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, ProblemKind
 from kafkawire.steps import Steps
@@ -131,19 +133,20 @@ class Reports:
                 if isinstance(stop_offset, QueuedAppend):
                     self._queued[replica] = stop_offset
                 elif isinstance(stop_offset, int) and is_stop_replicated(replica):
-                    log_start = replica.log.start_offset if self._has_level_12 else 0
-                    reports.append(_report(replica, stop_offset, log_start=log_start))
+                    reports.append(self._stop_report(replica, stop_offset))
             yield
         self.problems = problems
         return reports
 
+    def _stop_report(self, replica: LocalReplica, stop_offset: int) -> PartitionReport:
+        log, stores_end = replica.log, allows(self._context.image, Level.DAMAGED_RANGES)
+        return replace(
+            _report(replica),
+            stop_offset=stop_offset,
+            log_start=log.start_offset if self._has_level_12 else 0,
+            log_end=log.end_offset if stores_end else None,
+        )
 
-def _report(
-    replica: LocalReplica,
-    stop_offset: int | None = None,
-    failure: ProblemKind | None = None,
-    log_start: int = 0,
-) -> PartitionReport:
-    return PartitionReport(
-        UUID(bytes=replica.key[0]), replica.index, replica.leader_epoch, stop_offset, failure, log_start
-    )
+
+def _report(replica: LocalReplica, failure: ProblemKind | None = None) -> PartitionReport:
+    return PartitionReport(UUID(bytes=replica.key[0]), replica.index, replica.leader_epoch, failure=failure)
