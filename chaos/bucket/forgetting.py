@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.ledger import local_batches
+from chaos.bucket.stores import LATENCY
 from chaos.cluster.checks.convergence import stored_records
 from chaos.cluster.checks.invariants import ViolationError
 from kraft.server.broker.bucket.upload import uploader
@@ -16,21 +17,23 @@ from replication.backups.expiry import deletion_wait_ms, undisturbed_forgetting_
 
 WORK_INTERVALS = 8
 WORK_SECONDS = 3.0
-"""The time for the work itself: each job wakes once in an interval, and a step of repacking is small."""
+"""The least time for the work itself: each job wakes once in an interval, and takes several steps."""
 
 
 class ForgettingJudge:
     """Judges a healed cluster. The bound does not run while a broker reports a problem with the bucket.
 
     The bound's wait for a new coordinator is granted only from `healed_at` on, the end of the faults and
-    of their late effects. The bound excludes the time of a renewal, which depends on the size of the log, so
-    each round that continues a renewal adds an interval. The history's own patience ends an endless renewal.
+    of their late effects. The bound excludes the work, whose time depends on the size of the logs. So each
+    round of a renewal adds an interval, and each request to the store adds its mean time. The history's own
+    patience ends any endless work.
     """
 
     def __init__(self, healed_at: float) -> None:
         self._healed_at = healed_at
         self._overdue_at: dict[str, float] = {}
         self._seen_catalogs = 0
+        self._seen_requests = 0
 
     def unforgotten(self, own: JudgedCluster) -> Iterator[str]:
         """Removed records that the bucket still has. Raises ViolationError for one beyond its bound."""
@@ -44,8 +47,8 @@ class ForgettingJudge:
         )
         if _is_hindered(own):
             self._overdue_at.clear()
-        renewing = self._new_rounds_of_renewals(own) * setup.backup_interval
-        self._overdue_at = {place: at + renewing for place, at in self._overdue_at.items()}
+        work = self._seconds_of_new_work(own)
+        self._overdue_at = {place: at + work for place, at in self._overdue_at.items()}
         stored = b"".join(own.store.objects.values())
         remaining = [place for value, place in _removed_values(own).items() if value in stored]
         for place in remaining:
@@ -55,10 +58,14 @@ class ForgettingJudge:
                 )
         return (f"{place} was removed, and is still in the bucket" for place in remaining)
 
-    def _new_rounds_of_renewals(self, own: JudgedCluster) -> int:
-        """The number of catalogs since the last call that have an unfinished renewal."""
-        new, self._seen_catalogs = own.catalogs.committed[self._seen_catalogs :], len(own.catalogs.committed)
-        return sum(any(copy.remote.renewal for copy in judged.copies.values()) for judged in new)
+    def _seconds_of_new_work(self, own: JudgedCluster) -> float:
+        """The time for the rounds of renewals and for the requests since the last call."""
+        catalogs = own.catalogs.committed[self._seen_catalogs :]
+        rounds = sum(any(copy.remote.renewal for copy in judged.copies.values()) for judged in catalogs)
+        requests = len(own.store.requests) - self._seen_requests
+        self._seen_catalogs += len(catalogs)
+        self._seen_requests += requests
+        return rounds * own.setup.backup_interval + requests * sum(LATENCY)
 
 
 def renewal_seconds(own: JudgedCluster) -> float:

@@ -29,6 +29,7 @@ FOUND = [
     ("bucket", 1803127568),  # the check gave a renewal eight rounds, whatever the size of its log
     ("mirrors", 861175967),  # the check took a commit from before a failback's truncation for a moved group
     ("mirrors", 861176478),  # an elected replica brought back copies from beyond the promotion's end
+    ("bucket", 861176223),  # the check gave the upkeep 3 s, and each of its jobs read index pages for longer
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
