@@ -181,7 +181,7 @@ class ReplicationInvariants:
             found = self._peek(partition, seen, end)
             if found and (seen < truth.pruned_to or (self.cleaner_runs and log.config.compacts)):
                 found = list(truth.before_compaction(found, seen))
-            for batch in self._damaged(key, shadow) if found is None else found:
+            for batch in self._damaged(partition, shadow) if found is None else found:
                 before = (shadow.batches[-1].base, shadow.batches[-1].epoch) if shadow.batches else (-1, -1)
                 identity = (batch.crc, *before)
                 known = self._lineage.setdefault((key, batch.base, batch.epoch), identity)
@@ -208,19 +208,23 @@ class ReplicationInvariants:
         del key
         return self._view.lost_power(broker_id, self._view.image.brokers[broker_id].incarnation)
 
-    def _damaged(self, key: TopicIdPartition, shadow: Shadow) -> list[KnownBatch]:
+    def _damaged(self, partition: LocalReplica, shadow: Shadow) -> list[KnownBatch]:
         """The batch, if it is known, that belongs at the unreadable end of `shadow`.
 
         That is the committed batch, unless the replica's previous batch was never committed. Otherwise it is
-        the batch that the replica had there before its restart: a leader commits such a batch too.
+        the batch that the replica had there before its restart: a leader commits such a batch too. It is also
+        that batch if the replica diverges just there, and has not truncated its log yet.
         """
-        truth, count = self._truth(key), len(shadow.batches)
+        truth, count = self._truth(partition.key), len(shadow.batches)
+        former = shadow.former[count : count + 1] if shadow.former[:count] == shadow.batches else []
         number = truth.holding(shadow.end)
         if number < len(truth.batches):
             committed = truth.batches[number]
+            if former and partition.log.epoch_at(shadow.end) == former[0].epoch != committed.epoch:
+                return former
             lacks_previous = number > 0 and not shadow.has(truth.batches[number - 1])
             return [] if lacks_previous or committed.base < shadow.end else [committed]
-        return shadow.former[count : count + 1] if shadow.former[:count] == shadow.batches else []
+        return former
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
         replica = partition.topic, partition.index, partition.local_id
