@@ -30,6 +30,8 @@ FOUND = [
     ("mirrors", 861175967),  # the check took a commit from before a failback's truncation for a moved group
     ("mirrors", 861176478),  # an elected replica brought back copies from beyond the promotion's end
     ("bucket", 861176223),  # the check gave the upkeep 3 s, and each of its jobs read index pages for longer
+    ("registry", 861177439),  # the check took a torn batch for the committed one, where the log diverged
+    ("windows", 861177309),  # a simulated member did not ask for its assignment again after a lost response
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch

@@ -62,6 +62,8 @@ class ConsumerProtocolMember(SimulatedClient):
         self._owned: Set[AssignedPartition] = frozenset()
         self._last_heartbeat: float | None = None
         """Time of the last heartbeat that the coordinator received in time and answered."""
+        self._may_lack_assignment = False
+        """Whether a heartbeat has failed. As in Kafka's clients, the next one then has all fields."""
 
     async def work(self, cluster: ClusterClient) -> None:
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, GROUP)
@@ -85,11 +87,12 @@ class ConsumerProtocolMember(SimulatedClient):
         self._epoch, self._owned, self._last_heartbeat = JOINING, frozenset(), None
 
     async def _heartbeat(self, coordinator: Coordinator) -> None:
-        sent_at = self.now
+        sent_at, request = self.now, self._request()
+        self._may_lack_assignment = True
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT):
                 connection = await coordinator.connection()
-                response = await connection.send(ApiKey.CONSUMER_GROUP_HEARTBEAT, self._request())
+                response = await connection.send(ApiKey.CONSUMER_GROUP_HEARTBEAT, request)
         except (KafkaError, *CONNECTION_FAILURES):
             coordinator.forget()
             self._last_heartbeat = None
@@ -99,6 +102,7 @@ class ConsumerProtocolMember(SimulatedClient):
             self._check_expiry(code, sent_at)
             self._join_anew()
         elif code is ErrorCode.NONE:
+            self._may_lack_assignment = False
             if self._epoch != LEAVING:
                 self._take(response, sent_at)
         elif code in MOVED and code is not ErrorCode.COORDINATOR_NOT_AVAILABLE:
@@ -121,7 +125,7 @@ class ConsumerProtocolMember(SimulatedClient):
                 )
 
     def _request(self) -> Any:
-        whole = self._epoch == JOINING
+        whole = self._epoch == JOINING or self._may_lack_assignment
         return ConsumerGroupHeartbeatRequest(
             group_id=GROUP,
             member_id=self._member_id,
