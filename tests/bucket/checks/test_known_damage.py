@@ -49,6 +49,10 @@ def flip_a_bit(scene, offset):
     objects[name] = objects[name][:-1] + b"\x01"
 
 
+def damaged_topics(scene):
+    return {entry.topic_id for entry in scene.cluster.image.bucket.damage}
+
+
 def through(scene, broker, kind, argument):
     async def work(client):
         await client.metadata([])
@@ -105,6 +109,21 @@ def test_a_restored_topic_that_needs_a_lost_object_is_damaged_although_its_sourc
     through(scene, 1, backups.RESTORE_TOPIC, backups.RestoreTopic("tiered", "again", number=damaged_point))
     scene.world.run_for(3)
     through(scene, 1, backups.CREATE_BACKUP, backups.CreateBackup(despite_damage=True))
+    assert "again-0 is damaged at the offsets 2 to 2" in problems(scene.cluster)
+
+
+@forked
+def test_a_finding_ends_only_when_each_partition_that_needs_its_object_has_a_finding():
+    scene = uploaded(1, {BACKUP_INTERVAL: "1000"})
+    through(scene, 1, backups.RESTORE_TOPIC, backups.RestoreTopic("tiered", "again"))
+    scene.world.run_for(3)
+    back_up(scene.cluster)
+    (name,) = lose(scene, 2)
+    source_id = scene.cluster.image.topics.by_name["tiered"].topic_id
+    order(
+        scene.cluster, UpdateDamage(scene.cluster.url, (), (BucketDamage(source_id, 0, 2, 3, name, "lost"),))
+    )
+    scene.world.until("the source is not mended", lambda: source_id not in damaged_topics(scene), 90)
     assert "again-0 is damaged at the offsets 2 to 2" in problems(scene.cluster)
 
 

@@ -3,7 +3,8 @@
 1. The broker that has found damage records its finding in the metadata. Each replica then keeps the records.
 2. The partition's leader reads the damaged range again. If its disk has the records, the next round uploads
    them into new objects. If only a follower has the records, that follower becomes the leader.
-3. After that round the leader reads the range once more, and removes the entry.
+3. After that round the leader reads the range once more. Other partitions may share the bad object, so the
+   leader also scans the catalog for that object, and records its findings. Then it removes the entry.
 
 The same reads notice each other remedy: an object that was put back, deleted records, or a deleted topic. The
 backup coordinator checks the entries of partitions without a leader, and those for the entire bucket.
@@ -111,8 +112,19 @@ class Mender(Part):
                     checked += entries
                     left += found
         if checked and url == self._access.image.bucket.url:
-            with contextlib.suppress(KafkaError):
+            with contextlib.suppress(BucketError, KafkaError):
+                await self._record_other_uses(checked, left)
                 await self._replace(url, checked, with_findings((), left))
+
+    async def _record_other_uses(self, checked: Sequence[BucketDamage], left: Sequence[BucketDamage]) -> None:
+        """Record the damage of each partition that needs an object whose entries are about to end."""
+        unnamed = {entry.object_name for entry in checked if entry.topic_id != ALL_TOPICS}
+        unnamed -= {entry.object_name for entry in left}
+        if unnamed:
+            async with aclosing(scan_objects(self._access, suspects=unnamed)) as scan:
+                async for findings in scan:
+                    self._damage.report(findings)
+            await self._record_findings()
 
     async def _offer_own_copies(self) -> None:
         """Ask to lead each partition whose lost records are on this disk, and not on the leader's.
