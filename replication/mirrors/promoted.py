@@ -19,7 +19,8 @@ empty log. Its new records would otherwise get offsets that the next leader dele
 **The log end.** A replica outside the ISR may also have copies beyond the promoting leader's log, which were
 never committed. After a crash of all replicas it has the longest log, and is elected. A transaction in those
 copies would never get a marker. So the metadata keep the promoting leader's epoch and log end too, and a
-later leader whose log has not reached that epoch truncates its log there, as a follower would have.
+later leader whose log has not reached that epoch truncates its log there, as a follower would have. If
+that left a transaction open, the log would lack both the source's marker and the promotion's, so it stays.
 """
 
 from __future__ import annotations
@@ -37,16 +38,22 @@ def promoted_start(settings: ReplicationSettings, index: int) -> int:
 
 
 def start_of_late_copies(settings: ReplicationSettings, index: int, log: Log) -> int | None:
-    """The offset from which a log has copies that the promoting leader lacked, if it can be cut there."""
+    """The offset from which a log has copies that the promoting leader lacked, if it can be cut there.
+
+    Raises StorageError.
+    """
     state = settings.mirrored or settings.promotion
     if state is None or index not in state.stop_ends:
         return None
     epoch, end = state.stop_ends[index]
     has_late_copies = 0 <= log.latest_epoch < epoch and end < log.end_offset
+    if not has_late_copies:
+        return None
+    if end == promoted_start(settings, index):  # the promoted log was empty
+        return end
     # Any other truncation would empty the log: see `LocalReplica.truncate_between_epochs`.
     lowest_cut = max(log.start_offset + 1, log.local_start_offset, log.compaction.compacted_to)
-    keeps_promoted_records = end >= lowest_cut or end == promoted_start(settings, index)
-    return end if has_late_copies and keeps_promoted_records else None
+    return end if end >= lowest_cut and log.first_undecided_at(end) is None else None
 
 
 def forget_copied_producers(producers: ProducerStates, promotion: MirroredTopicRecord, index: int) -> None:

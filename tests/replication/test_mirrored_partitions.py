@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorSettings, MirrorSource, MirrorState, ProblemKind
-from kafkawire.records import build_batch
+from kafkawire.records import ControlType, build_batch, build_control_batch, stamp
 from kraft.server.broker.cluster.registration import highest_producer_id
 from logstore.compaction.last_batches import LastBatches
 from metadata.controller.commands.mirror_commands import (
@@ -378,6 +378,26 @@ def test_an_unclean_election_brings_back_no_copy_from_beyond_the_promotion(commi
     bench.apply_metadata()
     assert bench.partition(1).leads()
     assert (bench.offsets(1), bench.partition(1).log.first_undecided()) == ([*range(committed)], None)
+
+
+def test_an_unclean_election_keeps_the_late_copies_that_end_a_transaction():
+    bench = Mirrored(unclean_leader_election_enable="true")
+    bench.answer(batch(0, b"open", transactional=True, **PRODUCER), end=1)
+    bench.replicate()
+    commit = bytearray(
+        build_control_batch(
+            ControlType.COMMIT, timestamp=WALL_MS - 1, producer_id=0, producer_epoch=0, coordinator_epoch=0
+        )
+    )
+    stamp(commit, 0, 2, 7)
+    bench.answer(batch(1, b"late") + commit, end=3)
+    bench.fail_over()
+    bench.order(StopMirrorTopics("old"))
+    bench.report(stop_offset=bench.stop(), log_end=bench.replica.log.end_offset)
+    bench.fence(2, 3)
+    bench.unfence(1)
+    bench.apply_metadata()
+    assert (bench.offsets(1), bench.partition(1).log.first_undecided()) == ([0, 1, 2], None)
 
 
 def test_a_later_leader_keeps_the_records_after_a_promotion():
