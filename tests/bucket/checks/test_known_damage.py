@@ -6,6 +6,7 @@ from uuid import UUID
 
 import pytest
 
+from chaos.bucket.false_answers import Answer, FalseAnswers
 from chaos.bucket.stores import StoreFault, Trouble
 from chaos.mirrors.operators import call
 from kafkawire.private import backups
@@ -18,6 +19,7 @@ from metadata.configs.bucket_keys import BACKUP_INTERVAL, COPY_RATE
 from metadata.controller.commands.bucket_commands import UpdateDamage
 from metadata.records import BucketDamage
 from replication.tiers.limits import offloadable_end
+from tests.bucket.restore.scripts import append, await_logs, create, restored
 from tests.bucket.rounds.scripts import ask, back_up, forked, order, problems, restart, setting, status
 from tests.bucket.tiers.scenes import Scene
 
@@ -125,6 +127,29 @@ def test_a_finding_ends_only_when_each_partition_that_needs_its_object_has_a_fin
     )
     scene.world.until("the source is not mended", lambda: source_id not in damaged_topics(scene), 90)
     assert "again-0 is damaged at the offsets 2 to 2" in problems(scene.cluster)
+
+
+@forked
+def test_a_finding_ends_although_another_topic_needs_an_origin_that_fails():
+    scene, failing = uploaded(1, {}), set()
+    stores = scene.world.stores
+    open_store = stores.open
+    open_origin = FalseAnswers(stores, lambda _: Answer.REFUSED if failing else None).open
+    stores.open = lambda node, url, keys: (open_origin if url == scene.cluster.url else open_store)(
+        node, url, keys
+    )
+    cluster = restored(scene.cluster, settings={BACKUP_INTERVAL: "1000"})
+    await_logs(cluster)
+    failing.add(scene.cluster.url)
+    create(cluster, "plain")
+    append(cluster, "plain", b"a record")
+    back_up(cluster)
+    topic_id = cluster.image.topics.by_name["plain"].topic_id
+    name = cluster.catalog.remote_log((topic_id.bytes, 0)).spans[0].content.object_name
+    del cluster.store.objects[name]
+    order(cluster, UpdateDamage(cluster.url, (), (BucketDamage(topic_id, 0, 0, 1, name, "lost"),)))
+    scene.world.until("the finding stays", lambda: not cluster.image.bucket.damage)
+    assert cluster.image.topics.by_name["tiered"].restored
 
 
 @forked

@@ -29,6 +29,7 @@ from kraft.server.broker.bucket.checks.scanning import (
     check_catalogs,
     first_fault,
     producers_fault,
+    scan_for_objects,
     scan_objects,
 )
 from kraft.server.broker.bucket.rounds.calls import Calls
@@ -121,9 +122,7 @@ class Mender(Part):
         unnamed = {entry.object_name for entry in checked if entry.topic_id != ALL_TOPICS}
         unnamed -= {entry.object_name for entry in left}
         if unnamed:
-            async with aclosing(scan_objects(self._access, suspects=unnamed)) as scan:
-                async for findings in scan:
-                    self._damage.report(findings)
+            await scan_for_objects(self._access, unnamed)
             await self._record_findings()
 
     async def _offer_own_copies(self) -> None:

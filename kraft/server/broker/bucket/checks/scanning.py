@@ -6,7 +6,7 @@ a download shows a changed bit, so a scan can also download a range of the backu
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Container, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Container, Mapping
 from contextlib import aclosing
 from uuid import UUID
 
@@ -19,10 +19,11 @@ from kraft.server.object_store.owners import MissingMarkerError
 from kraft.server.object_store.reading import ReadExtent, read_catalog
 from kraft.server.object_store.verification import BAD_OBJECT, Fault, Piece, check_piece, pieces_of_log
 from kraft.server.stepping.pace import in_turns
-from logstore.remote.extents import Extent
+from logstore.remote.extents import BucketError, Extent
 from logstore.remote.remote_log import RemoteLog
 from metadata.bucket_damage import bucket_wide_damage
 from metadata.records import BucketDamage
+from replication.backups.catalog import Catalog
 from replication.backups.names import DATA, data_number
 from replication.backups.rounds import origins
 
@@ -59,13 +60,39 @@ async def scan_objects(
     if catalog is None:
         return
     scan = _Scan(access, await _list_sizes(access), catalog.name.number, downloaded, suspects)
+    async for key, log in _current_logs(access, catalog):
+        if findings := await scan.check_log(key, log):
+            yield findings
+
+
+async def _current_logs(
+    access: BucketAccess, catalog: Catalog
+) -> AsyncIterator[tuple[TopicIdPartition, RemoteLog]]:
     topics = sorted(catalog.topics.items())
     keys = ((topic_id, index) for topic_id, topic in topics for index in range(len(topic.partitions)))
     async for key in in_turns(keys, access.base.clock):
         # A scan may take long, and meanwhile the objects of its first catalog may expire.
-        log = (access.catalog or catalog).remote_log(key)
-        if log is not None and (findings := await scan.check_log(key, log)):
-            yield findings
+        if (log := (access.catalog or catalog).remote_log(key)) is not None:
+            yield key, log
+
+
+async def scan_for_objects(access: BucketAccess, names: Container[str]) -> None:
+    """Report the damage of each log that needs one of these objects. This scan lists nothing.
+
+    An origin that fails hides the index pages of its own topics. The copying reports that failure, which must
+    not delay the repair of other topics.
+    """
+    catalog = await access.current_catalog()
+    if catalog is None:
+        return
+    scan = _Scan(access, {}, -1, range(0), names)  # each object counts as newer than the listing
+    async for key, log in _current_logs(access, catalog):
+        try:
+            access.damage.report(await scan.check_log(key, log))
+        except BucketError:
+            topic = access.image.topics.find(key[0])
+            if topic is None or topic.restored is None:
+                raise
 
 
 async def scan_restored_logs(

@@ -4,7 +4,7 @@
 - Any broker scans after one of its reads has met a bad object, which other partitions may share.
 - Any broker scans for a few seconds when a person asks whether the backup is healthy.
 - A round scans the logs that a restored topic takes over; see `scan_restored_logs`.
-- The `Mender` scans before it ends a finding.
+- The `Mender` scans before it ends a finding; see `scan_for_objects`.
 """
 
 from __future__ import annotations
