@@ -72,6 +72,31 @@ def fail_the_revival_and_delete_its_topic(failure):
     world.until("the record stays", lambda: not any(b"an order" in data for data in objects.values()))
 
 
+def damage_a_failed_attempt():
+    world, puts = World(Plan(0)), CatalogPuts()
+    world.stores.open = FalseAnswers(world.stores, puts.choose).open
+    cluster = scripted_cluster(SETTINGS | {"backup.retention.ms": "30000"}, brokers=1, world=world)
+    create(cluster, "orders")
+    first = back_up(cluster)
+    append(cluster, "orders", b"an order")
+    back_up(cluster)
+    world.run_for(25.0)
+    puts.is_refusing, puts.next_answer = True, Answer.EMPTY
+    append(cluster, "orders", b"another order")
+    world.until("no round begins", lambda: puts.answered)
+    puts.is_refusing = False
+    back_up(cluster)
+    objects = cluster.store.objects
+    objects[puts.answered] = objects[puts.answered][:20]
+    world.run_for(15.0)
+    assert min(filter(None, map(CatalogName.parse, objects))).number > first.number
+    assert puts.answered in objects
+
+
+def test_a_damaged_attempt_does_not_block_expiry():
+    in_a_child(damage_a_failed_attempt)
+
+
 @pytest.mark.parametrize("failure", [Answer.EMPTY, Answer.STALE], ids=["a lost reply", "a late put"])
 def test_a_stored_catalog_has_its_objects(failure):
     in_a_child(fail_the_revival_and_delete_its_topic, failure)

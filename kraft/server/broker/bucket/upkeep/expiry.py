@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from heapq import nsmallest
 from typing import Final
@@ -17,6 +18,7 @@ from kraft.server.broker.bucket.upkeep.table_expiry import TableExpiry
 from kraft.server.object_store.reaching import reached_extents
 from kraft.server.object_store.reading import read_catalog, read_extent
 from kraft.server.object_store.store import ObjectStore
+from kraft.server.object_store.verification import BAD_OBJECT
 from kraft.server.stepping.pace import in_turns
 from logstore.remote.extents import BucketError, Extent
 from metadata.configs.bucket_keys import BACKUP_INTERVAL, BACKUP_RETENTION
@@ -123,9 +125,11 @@ class Expiry:
             )
             # The kept points are listed after the commit: see `keeping`.
             listed, kept = await self._list_points(store)
-            unconfirmed = await asyncio.to_thread(without_successor, listed)
-            attempts = {str(name) for name in unconfirmed if name.number > plan.oldest}.difference(roots)
-            reached |= await self._reached(store, sorted(attempts.union(map(str, kept))), known_pages)
+            reached |= await self._reached(store, sorted(map(str, kept)), known_pages)
+            for name in await asyncio.to_thread(without_successor, listed):
+                if name.number > plan.oldest and str(name) not in roots:
+                    with suppress(*BAD_OBJECT):  # a damaged attempt is no restore point, and must not block
+                        reached |= await self._reached(store, [str(name)], set(known_pages))
             check = partial(check_deletion, bucket=image.bucket, in_use=await self._objects_in_use())
             await _delete(store, plan, reached, check)
             await self._tables.run(store, image, (*roots, *map(str, kept)), listed)
