@@ -99,7 +99,8 @@ def broken_promises(side: Side, promises: Mapping[bytes, bool]) -> Iterator[str]
 def left_behind(copy: Side, source: Side, promises: Mapping[bytes, bool]) -> Iterator[str]:
     """Acknowledged records that a planned promotion has lost or hidden, and outdated offsets."""
     for key, offset in source.ledger.offsets.items():
-        start, found = source.ledger.starts[key.topic, key.partition], copy.ledger.offsets.get(key, -1)
+        start = max(side.ledger.starts[key.topic, key.partition] for side in (source, copy))
+        found = copy.ledger.offsets.get(key, -1)
         has_moved = key.group_id == MOVING or key in copy.ledger.moved
         is_copied = offset <= found <= max(start, offset)  # an offset may rise to the log start
         if not has_moved and not is_copied:

@@ -33,6 +33,7 @@ FOUND = [
     ("registry", 861177439),  # the check took a torn batch for the committed one, where the log diverged
     ("windows", 861177309),  # a simulated member did not ask for its assignment again after a lost response
     ("bucket", 861177053),  # a finding ended with one partition's repair, and another needed the same object
+    ("mirrors", 1342059859),  # the check let a copied offset rise only to the source's log start
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch
