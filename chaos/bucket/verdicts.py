@@ -89,7 +89,12 @@ def undeleted(own: JudgedCluster) -> Iterator[str]:
                 yield f"the start of {replica!r} has fallen from {ledger.catalog_start} to {log.start_offset}"
             if size and config.deletes and 0 <= config.retention_ms <= int(BY_AGE["retention.ms"]):
                 yield f"{replica!r} keeps expired records from {log.start_offset} on"
-            if 0 <= config.retention_bytes < size - 2 * SEGMENT_BYTES and not ledger.may_have_gaps:
+            # Retention deletes whole segments, and a local one may be much larger than a remote one.
+            oldest_segment = 0 if log.has_remote_head else log.view.segments[0].size
+            if (
+                0 <= config.retention_bytes < size - max(oldest_segment, 2 * SEGMENT_BYTES)
+                and not ledger.may_have_gaps
+            ):
                 yield f"{replica!r} keeps {size} bytes"
 
 
