@@ -65,9 +65,11 @@ class ConsoleProcess:
         asyncio.get_running_loop().call_later(timeout, self._child.kill)
 
     async def reap(self) -> int:
-        """Wait for the process to end, and release its sockets. Returns the exit status."""
+        """Wait for the process to end, and release its control socket. Returns the exit status."""
         status = await self._ended
         self.is_serving = False
         self._control.close()
-        await self.http.close()
+        # The session keeps no idle connection. Each request in flight reads to the end of its own socket,
+        # and would wait for ever if `close` took that socket away.
+        self.http.detach()
         return status
