@@ -35,6 +35,7 @@ FOUND = [
     ("bucket", 861177053),  # a finding ended with one partition's repair, and another needed the same object
     ("mirrors", 1342059859),  # the check let a copied offset rise only to the source's log start
     ("bucket", 1342060467),  # the check wanted retention.bytes to delete a part of a large local segment
+    ("replication", 3671137469),  # the simulation delivered late metadata to a broker whose feed had stopped
     ("quorum", 3710842796),  # a voter was killed between its seat and its first mark, and its journal rotted
     ("cluster", 136),  # the check demanded erased records, in a batch that the log start offset divides
     ("mirrors", 44),  # the same, in a copy of such a batch

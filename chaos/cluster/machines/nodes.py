@@ -88,6 +88,10 @@ class LateBroker(BrokerServer):
         if missed is not None:
             self.on_metadata(missed)
 
+    def drop_missed(self) -> None:
+        """Deliver nothing more, because the feed stops with the broker's other tasks."""
+        self._missed = None
+
     def on_metadata(self, delta: MetadataDelta) -> None:
         """See `MetadataPublisher`. Images are cumulative, so the newest image is enough."""
         if self._is_held_back:
@@ -362,6 +366,8 @@ class NodeProcess:
             await broker.leave(LEAVE_TIMEOUT)
         if member is not None:
             await member.hand_over()
+        if broker is not None:
+            broker.drop_missed()
         for task in working:
             task.cancel()
         if working:
