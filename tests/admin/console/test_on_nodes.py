@@ -7,7 +7,6 @@ import logging
 import os
 import re
 import signal
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -136,8 +135,8 @@ async def test_tails_end_with_their_callers_and_a_killed_process_is_replaced(sta
     await until(is_served)
     await api.post("topics/t/records", value="live")
     assert (await next_line(tail, "record"))["record"]["value"]["text"] == "live"
-    os.kill(logged("console.started")[0]["pid"], signal.SIGKILL)
-    time.sleep(0.3)  # so that the node learns of the exit before it reads the end of the tail's socket
+    os.kill(pid := logged("console.started")[0]["pid"], signal.SIGKILL)
+    eventually(lambda: is_gone(pid))  # blocks the loop, so the node learns of the exit first
     with pytest.raises(aiohttp.ClientError):
         await asyncio.wait_for(tail.read(), PATIENCE)
     await until(is_served)
