@@ -301,4 +301,4 @@ async def _measure(directory: Path, *, only_upserts: bool) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_measure(Path(sys.argv[1]), only_upserts="--upserts" in sys.argv))
+    asyncio.run(_measure(Path(sys.argv[1]).resolve(), only_upserts="--upserts" in sys.argv))
