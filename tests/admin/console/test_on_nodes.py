@@ -123,6 +123,7 @@ async def test_a_node_forwards_to_one_process_that_stops_with_the_node(stack, tm
 
 @pytest.mark.cluster
 @pytest.mark.long
+@pytest.mark.linux
 async def test_tails_end_with_their_callers_and_a_killed_process_is_replaced(stack, tmp_path, logged) -> None:
     async def is_served() -> bool:
         return await status_of(api, "/api/topics/t/records") == 200
