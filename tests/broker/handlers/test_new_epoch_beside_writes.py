@@ -105,6 +105,7 @@ async def test_the_small_batches_of_a_request_are_queued_together_and_end_separa
     for replica in replicas:
         replica.log.queue_small_appends(True)
     sent = OwnHandler(*replicas).send(*((topic, batch(10)) for topic in "abc"))
+    await let_requests_run()  # on a busy machine, the request takes more than one turn
     assert all(replica.log.changes.blocks_appends for replica in replicas)
     give_to(replicas[0], 2, epoch=2)  # its disk hangs
     give_to(replicas[2], 1, epoch=2)
