@@ -61,6 +61,8 @@ class Level(IntEnum):
     """Followers that adopt the cleaning of their leader, or report that they cannot serve reads yet."""
     DAMAGED_RANGES = 17
     """Entries beside each segment, and repairs between any two replicas."""
+    SAFE_DEFAULTS = 18
+    """Topics that are as durable as the cluster can make them, unless somebody has asked for less."""
 
 
 NEWEST_LEVEL: Final = max(Level).value
@@ -83,6 +85,7 @@ FIRST_RELEASES: Final[Mapping[int, str]] = MappingProxyType(
         Level.RESTORABLE_TABLES: "0.14.0",
         Level.READABLE_REPLICAS: "0.20.0",
         Level.DAMAGED_RANGES: "0.21.0",
+        Level.SAFE_DEFAULTS: "0.22.0",
     }
 )
 """The first release of kraft-node for each level."""

@@ -15,19 +15,11 @@ from tests.repository.json_fields import value_fields
 from tests.repository.public_surface import surface, taken_away
 
 RELEASED = json.loads(Path(__file__).with_name("public_surface.json").read_text())
-CANNOT_OCCUR = ("bulk.cut", "log.epoch_corrected", "log.unconfirmed_gap")
-"""Events of the latest release whose cause is gone."""
-
-
-@pytest.mark.parametrize("event", CANNOT_OCCUR)
-def test_the_changelog_names_a_removed_event(event: str) -> None:
-    assert event in RELEASED["events"]
-    assert f"`{event}` is gone" in (Path(__file__).parents[2] / "CHANGELOG.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.cluster
 def test_nothing_is_taken_away() -> None:
-    missing = [each for each in taken_away(RELEASED, surface()) if each.split()[0] not in CANNOT_OCCUR]
+    missing = list(taken_away(RELEASED, surface()))
     assert not missing, "released, and missing:\n" + "\n".join(missing)
 
 

@@ -658,7 +658,7 @@ FEATURES = {
 
 def test_transaction_version_2_is_advertised(wire: Any) -> None:
     software = {"client_software_name": "test", "client_software_version": "1"}
-    finalized = FEATURES | {"cluster.version": 17, "share.version": 2}
+    finalized = FEATURES | {"cluster.version": 18, "share.version": 2}
     for version, supported in ((3, {}), (4, finalized | {"kraft.version": 1})):
         reported = wire.call(ApiKey.API_VERSIONS, version, **software)
         assert {f.name: f.max_version for f in reported.supported_features} == supported
