@@ -81,7 +81,8 @@ class CompilingHook(BuildHookInterface):
                 sys.exit("An editable install cannot be the compiled build. Unset HATCH_BUILD_HOOKS_ENABLE.")
             compile_checkout()
             return
-        copy, packages = Path(self._work.name), self.build_config.packages
+        copy = Path(self._work.name)
+        packages = self.build_config.packages
         has_kernels = compile_kernels(copy) is not None
         if is_full_build() and not (has_kernels and compile_server(copy, packages, self.config["modules"])):
             sys.exit("The compiled build has failed. It needs a C compiler and Python's header files.")

@@ -71,7 +71,8 @@ class Environment:
 def build(work: Path) -> Path:
     """A folder with the sdist and a wheel. cibuildwheel repairs the wheels of a release in the same way."""
     print("building the sdist and a wheel", flush=True)
-    builder, files = Environment(work / "builder"), work / "dist"
+    builder = Environment(work / "builder")
+    files = work / "dist"
     builder.run("pip", "install", "--no-compile", "build", "auditwheel", "patchelf")
     builder.run("python", "-m", "build", "--outdir", files, CHECKOUT)
     (wheel,) = files.glob("*.whl")
@@ -82,7 +83,8 @@ def build(work: Path) -> Path:
 
 def try_wheel(files: Path, work: Path) -> None:
     """Among all files, pip chooses a wheel with kernels, which works with every extra."""
-    user, chosen = Environment(work / "wheel"), work / "chosen"
+    user = Environment(work / "wheel")
+    chosen = work / "chosen"
     user.run(
         "pip", "download", "--no-index", "--no-deps", "--find-links", files, "-d", chosen, PROJECT["name"]
     )
@@ -96,7 +98,8 @@ def try_wheel(files: Path, work: Path) -> None:
 
 def try_git(files: Path, work: Path) -> None:
     """An install from a git URL compiles the kernels. The repository has the files of the sdist."""
-    user, repository = Environment(work / "git"), work / "repository"
+    user = Environment(work / "git")
+    repository = work / "repository"
     repository.mkdir()
     (sdist,) = files.glob("*.tar.gz")
     user.run("tar", "-xzf", sdist, "--strip-components=1", "--exclude=PKG-INFO", "-C", repository)
@@ -110,7 +113,8 @@ def try_git(files: Path, work: Path) -> None:
 
 def try_sdist_without_mypyc(files: Path, work: Path) -> None:
     """A constraint excludes the compiler of the kernels, and the sdist installs all the same."""
-    user, constraints = Environment(work / "sdist"), work / "constraints.txt"
+    user = Environment(work / "sdist")
+    constraints = work / "constraints.txt"
     constraints.write_text("mypy<2\n")
     (sdist,) = files.glob("*.tar.gz")
     user.install(sdist, has_kernels=False, PIP_CONSTRAINT=str(constraints))

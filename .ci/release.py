@@ -74,7 +74,8 @@ def main() -> None:
         sys.exit("\n".join(stale))
     shutil.rmtree(CHECKOUT / "dist", ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="kraft-release-", ignore_cleanup_errors=True) as folder:
-        tools, files = Path(folder, "tools"), Path(folder, "dist")
+        tools = Path(folder, "tools")
+        files = Path(folder, "dist")
         builder = venv.EnvBuilder(with_pip=True)
         builder.create(tools)
         python = builder.ensure_directories(tools).env_exec_cmd

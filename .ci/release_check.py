@@ -83,10 +83,12 @@ def prepare(stages: list[str]) -> None:
 
 def run_stage(stage: str) -> bool:
     """Run a stage, store its result, and return whether it has passed."""
-    log_path, result_path = RESULTS / f"{stage}.log", RESULTS / f"{stage}.json"
+    log_path = RESULTS / f"{stage}.log"
+    result_path = RESULTS / f"{stage}.json"
     result_path.unlink(missing_ok=True)
     say(f"{stage}: running; the output goes to {log_path.relative_to(CHECKOUT)}")
-    source, began = source_digest(stage), time.monotonic()
+    source = source_digest(stage)
+    began = time.monotonic()
     with log_path.open("wb") as log:
         # Without `ARGS=`, the stage would inherit the arguments of `make release-check`.
         command = ["make", stage, "ARGS="]

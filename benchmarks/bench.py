@@ -109,7 +109,8 @@ class Bench:
         with contextlib.ExitStack() as stack:
             if self.profiles is not None:
                 stack.enter_context(self.profiles.taken(label.replace(" ", "-"), pids))
-            meter, started = CpuMeter(pids), time.perf_counter()
+            meter = CpuMeter(pids)
+            started = time.perf_counter()
             yield measured
             measured.seconds = time.perf_counter() - started
             measured.cpu = meter.read()

@@ -23,7 +23,8 @@ def compiled_python() -> str:
 
     Raises Unavailable without a C compiler.
     """
-    python, stamp = str(ENVIRONMENT / "bin/python"), ENVIRONMENT / f"built-from-{_digest_of_sources()}"
+    python = str(ENVIRONMENT / "bin/python")
+    stamp = ENVIRONMENT / f"built-from-{_digest_of_sources()}"
     if stamp.exists():
         return python
     if shutil.which("cc") is None:

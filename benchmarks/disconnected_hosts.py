@@ -173,7 +173,8 @@ class SteadyProducer:
         self._producer.flush(PATIENCE)
         consumer = Consumer(CLIENTS | {"group.id": "-", "enable.auto.commit": False})
         consumer.assign([TopicPartition(self.topic, 0, 0)])
-        missing, deadline = set(self.acknowledged), time.monotonic() + PATIENCE
+        missing = set(self.acknowledged)
+        deadline = time.monotonic() + PATIENCE
         while missing and time.monotonic() < deadline:
             missing -= {int(each.value() or -1) for each in consumer.consume(1000, 0.2) if not each.error()}
         consumer.close()
@@ -206,7 +207,8 @@ def trial(prefix: str, disconnect: str, topic: str, port: int) -> bool:
         f"chain {hook} {{ type filter hook {hook} priority 0; {''.join(f'{rule}; ' for rule in rules)}}}\n"
         for hook, rules in zip(("input", "output"), DISCONNECTS[disconnect], strict=True)
     )
-    nft, began = f"ip netns exec {prefix}1 nft", time.monotonic()
+    nft = f"ip netns exec {prefix}1 nft"
+    began = time.monotonic()
     run(f"{nft} -f -", f"define port = {port}\ntable ip disconnect {{\n{chains}}}\n")
     producer.wait_for_next()
     ends = time.monotonic() + HOLD  # with some disconnects, writes stop only later

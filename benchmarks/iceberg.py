@@ -98,7 +98,8 @@ def _orders() -> list[dict[str, Any]]:
 
 
 def _formats(registry: SchemaRegistryClient) -> list[Format]:
-    parsed, pool = fastavro.parse_schema(AVRO), compile_registered(PROTO, {}, is_stored=True)[0].pool
+    parsed = fastavro.parse_schema(AVRO)
+    pool = compile_registered(PROTO, {}, is_stored=True)[0].pool
     message = message_factory.GetMessageClass(pool.FindMessageTypeByName("Order"))
     read_message = ProtobufDeserializer(message)
 
@@ -147,7 +148,8 @@ def _loop_rate(bootstrap: str, form: Format, folder: Path) -> float:
     context = SerializationContext(form.name, MessageField.VALUE)
     first = form.decode(consumer.poll(60).value(), context) | {"offset": 0}
     table = catalog.create_table("own.table", pa.Table.from_pylist([first]).schema)
-    began, rows = time.process_time(), []
+    began = time.process_time()
+    rows = []
     while len(rows) < LOOP_RECORDS:
         rows += (
             form.decode(it.value(), context) | {"offset": it.offset()} for it in consumer.consume(10_000, 1)
@@ -161,7 +163,9 @@ def _loop_rate(bootstrap: str, form: Format, folder: Path) -> float:
 
 class _Run:
     def __init__(self, cluster: LocalCluster, target: Target) -> None:
-        self.cluster, self.target, self.bootstrap = cluster, target, cluster.plan.bootstrap
+        self.cluster = cluster
+        self.target = target
+        self.bootstrap = cluster.plan.bootstrap
 
     async def filled(self, topic: str, values: list[bytes], count: int) -> None:
         await create_topic(self.target, topic, partitions=1)
@@ -227,7 +231,8 @@ async def _latencies(run: _Run) -> None:
 
 def _fill_keys(bootstrap: str, topic: str, count: int) -> None:
     """Distinct random keys of 32 bytes, each with two fields. A second call repeats the same keys."""
-    producer, chance = Producer({**clients.quiet(bootstrap), "linger.ms": 50}), random.Random(0)
+    producer = Producer({**clients.quiet(bootstrap), "linger.ms": 50})
+    chance = random.Random(0)
     for number in range(count):
         producer.produce(topic, b'{"id":%d,"status":"paid"}' % number, b"%032x" % chance.getrandbits(128))
         if number % 50_000 == 49_999:
@@ -265,7 +270,8 @@ async def _upserts(run: _Run) -> None:
         loaded = cpu_of(run.writer)
         await asyncio.to_thread(_fill_keys, run.bootstrap, topic, 1)
         assert (await flush_table(run.target, topic, 300, lambda _: None)).rows == count
-        load, commit = (loaded - before).total, (cpu_of(run.writer) - loaded).total
+        load = (loaded - before).total
+        commit = (cpu_of(run.writer) - loaded).total
         print(
             f"{count:,} keys: the first load takes {load:.1f} CPU seconds, a commit of one row {commit:.1f}"
         )

@@ -53,7 +53,8 @@ def single_records(client: Client, topic: str) -> Iterator[Callable[[float, int]
 
     def send(seconds: float, rate: int) -> list[float]:
         taken.clear()
-        count, started = max(1, round(seconds * rate)), time.perf_counter()
+        count = max(1, round(seconds * rate))
+        started = time.perf_counter()
         for number in range(count):
             if (left := started + number / rate - time.perf_counter()) > 0:
                 time.sleep(left)
@@ -118,7 +119,8 @@ def tailed_records(
             _Reader(reader or client, topic, is_timed=number == readers // 2) for number in range(readers)
         ]
         reading = [threads.submit(reader.read, is_over) for reader in crowd]
-        timed, sent = crowd[readers // 2], 1
+        timed = crowd[readers // 2]
+        sent = 1
 
         def have_all() -> bool:
             for each in reading:

@@ -87,7 +87,8 @@ def busy_cores(seconds: float = 2.0) -> float:
         fields = [int(field) for field in Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]]
         return sum(fields) - fields[3] - fields[4]
 
-    before, started = used(), time.perf_counter()
+    before = used()
+    started = time.perf_counter()
     time.sleep(seconds)
     return (used() - before) / _TICKS / (time.perf_counter() - started)
 

@@ -105,12 +105,15 @@ class Run:
 
     async def faults(self) -> list[Figure]:
         """Strike under the counted load, and read the records back."""
-        bootstrap, count = self._cluster.plan.bootstrap, 2 * len(self._brokers)
+        bootstrap = self._cluster.plan.bootstrap
+        count = 2 * len(self._brokers)
         await asyncio.to_thread(
             clients.create_topic, bootstrap, TOPIC, count, 3, {"min.insync.replicas": "2"}
         )
-        killed, *restarted = struck = self._brokers[:0:-1][: 1 + RESTARTS]
-        epochs, terms = await asyncio.to_thread(self._leader_epochs, struck), self._terms()
+        struck = self._brokers[:0:-1][: 1 + RESTARTS]
+        killed, *restarted = struck
+        epochs = await asyncio.to_thread(self._leader_epochs, struck)
+        terms = self._terms()
         with Traffic(bootstrap, TOPIC, {"sticky.partitioning.linger.ms": 0}, PAUSE) as traffic:
             await traffic.flows(time.perf_counter())
             waits = []
@@ -207,7 +210,8 @@ def _stored(bootstrap: str, partitions: int) -> Counter[int]:
     """How often the topic has each number."""
     consumer = Consumer({**clients.member_settings(bootstrap), "enable.partition.eof": True})
     stored: Counter[int] = Counter()
-    unread, deadline = set(range(partitions)), time.monotonic() + TIMEOUT
+    unread = set(range(partitions))
+    deadline = time.monotonic() + TIMEOUT
     with contextlib.closing(consumer):
         consumer.assign([TopicPartition(TOPIC, each, OFFSET_BEGINNING) for each in unread])
         while unread:
@@ -237,7 +241,8 @@ async def measure(bench: Bench, brokers: int, partitions: int, niceness: int) ->
     async with _running(bench, FEW, partitions * FEW // brokers, niceness) as run:
         few = await run.idle()
     async with _running(bench, brokers, partitions, niceness) as run:
-        many, other = await run.idle(), f"one among {FEW}"
+        many = await run.idle()
+        other = f"one among {FEW}"
         return [
             Figure(f"start of {brokers} brokers", run.started_in, "s"),
             Figure("an idle broker: CPU", many.cpu, "%", beside=(Other(other, few.cpu),)),

@@ -12,7 +12,8 @@ from benchmarks.results import Result
 USERS_PAGE = Path(__file__).parents[1] / "docs" / "benchmarks.md"
 FRONT_PAGE = Path(__file__).parents[1] / "README.md"
 RESULTS_PAGE = Path(__file__).with_name("RESULTS.md")
-BEGIN, END = "<!-- written by `python -m benchmarks.pages`: begin -->", "<!-- written: end -->"
+BEGIN = "<!-- written by `python -m benchmarks.pages`: begin -->"
+END = "<!-- written: end -->"
 
 
 def rendered(stored: Mapping[str, Result]) -> dict[Path, str]:

@@ -41,7 +41,8 @@ def costs(nodes: Sequence[Rival]) -> dict[str, list[list[float]]]:
     """For each kind of request and each turn, the microseconds of CPU in the order of `nodes`."""
     found = {}
     for shape in SHAPES:
-        topic, records = f"batches-of-{shape.batch}", FETCHES_PER_TURN * shape.fetch
+        topic = f"batches-of-{shape.batch}"
+        records = FETCHES_PER_TURN * shape.fetch
         batch = memoryview(build_batch([(1_700_000_000_000, None, VALUE)] * shape.batch))
         fetch_bytes = len(batch) * shape.fetch // shape.batch
         # The fetches read a closed segment, whose records are never fresh.

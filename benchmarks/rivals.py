@@ -97,7 +97,8 @@ async def running(
     ports = {1 + index: {name: reserve_port() for name in listeners} for index in range(nodes)}
     title = "kraft-node" if jars is None else "kafka"
     homes = {node_id: directory / f"{title}-{node_id}" for node_id in ports}
-    cluster_id, commands = apache_kafka.new_cluster_id(), {}
+    cluster_id = apache_kafka.new_cluster_id()
+    commands = {}
     for node_id, home in homes.items():
         settings = _settings(node_id, ports, home) | dict(properties or {})
         if authority:
@@ -120,7 +121,8 @@ async def running(
     )
     tls = {**clients.quiet(secured), "security.protocol": "SSL", "ssl.ca.location": str(authority)}
     with contextlib.ExitStack() as stack:
-        began, processes = time.perf_counter(), {}
+        began = time.perf_counter()
+        processes = {}
         for node_id, home in homes.items():
             processes[node_id] = stack.enter_context(_spawn(commands[node_id], home / "node.log"))
             stack.callback(processes[node_id].kill)
@@ -135,7 +137,8 @@ async def running(
 async def started_again(stopped: Rival) -> AsyncIterator[Rival]:
     """Start all nodes on their data. `started_in` ends when all accept clients. Raises StartError."""
     with contextlib.ExitStack() as stack:
-        began, processes = time.perf_counter(), {}
+        began = time.perf_counter()
+        processes = {}
         for node_id, log in stopped.logs.items():
             command = cast("Sequence[str]", stopped.processes[node_id].args)
             processes[node_id] = stack.enter_context(_spawn(command, log))

@@ -39,7 +39,8 @@ class _Member:
     """A consumer in the implicit mode: each fetch accepts the records of the fetch before it."""
 
     def __init__(self, consumer: ShareConsumer) -> None:
-        self.taken = self.confirmed = 0
+        self.taken = 0
+        self.confirmed = 0
         self._consumer = consumer
         consumer.set_acknowledgement_commit_callback(self._count)
 
@@ -49,7 +50,8 @@ class _Member:
 
     def work(self, count: int) -> None:
         """Take at least `count` records, and wait until the broker has confirmed their acceptance."""
-        goal, deadline = self.taken + count, time.monotonic() + TIMEOUT
+        goal = self.taken + count
+        deadline = time.monotonic() + TIMEOUT
         while self.taken < goal:
             messages = self._consumer.poll(1.0)
             if messages and (error := messages[0].error()) is not None:
@@ -86,7 +88,8 @@ class ShareGroup:
 
     def work(self, count: int) -> int:
         """Let the members accept equal parts of at least `count` records. Returns the exact number."""
-        before, part = self._confirmed, max(1, count // len(self._members))
+        before = self._confirmed
+        part = max(1, count // len(self._members))
         with ThreadPoolExecutor(len(self._members)) as threads:
             list(threads.map(lambda member: member.work(part), self._members))
         return self._confirmed - before

@@ -54,20 +54,24 @@ def _used_bytes(directory: Path) -> int:
 
 async def _measure(directory: Path, partitions: int, size: float, how: signal.Signals) -> None:
     records_each = round(size / partitions / len(RECORD))
-    jars, properties = apache_kafka.download(CACHE), {"num.partitions": str(partitions)}
+    jars = apache_kafka.download(CACHE)
+    properties = {"num.partitions": str(partitions)}
     async with rivals.running(directory, 1, None, jars, properties=properties) as kafka:
         if await asyncio.to_thread(_write, kafka.bootstrap, partitions, records_each) != {records_each}:
             raise SystemExit("Kafka has not taken all records")
         (process,) = kafka.processes.values()
         process.send_signal(how)
         await asyncio.to_thread(process.wait, TIMEOUT)
-    data, config = kafka.logs[1].with_name("data"), process.args[-1]  # type: ignore[index]
+    data = kafka.logs[1].with_name("data")
+    config = process.args[-1]  # type: ignore[index]
     words = [sys.executable, "-P", "-m", "kraft", "run", "--config", str(config), "--take-over"]
     node = ManagedProcess("node", words, directory / "node.log", os.environ)
-    before, began = _used_bytes(data), time.perf_counter()
+    before = _used_bytes(data)
+    began = time.perf_counter()
     try:
         await node.start(TIMEOUT)
-        ready_in, added = time.perf_counter() - began, _used_bytes(data) - before
+        ready_in = time.perf_counter() - began
+        added = _used_bytes(data) - before
         began = time.perf_counter()
         ends = await asyncio.to_thread(_write, kafka.bootstrap, partitions, 1)
         served_in = ready_in + time.perf_counter() - began

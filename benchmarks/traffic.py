@@ -88,7 +88,8 @@ class Traffic:
 
     def take_longest_wait(self) -> float:
         """The longest time from a record's sending to its acknowledgement, since the last call."""
-        longest, self._longest_wait = self._longest_wait, 0.0
+        longest = self._longest_wait
+        self._longest_wait = 0.0
         return longest
 
     def longest_gap(self, since: float) -> float:

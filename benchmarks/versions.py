@@ -71,7 +71,8 @@ def create_topics(cluster: LocalCluster) -> float:
     admin = AdminClient(clients.quiet(cluster.plan.bootstrap))
     taken = []
     for number in range(CREATIONS):
-        name, started = f"created-{number}", time.perf_counter()
+        name = f"created-{number}"
+        started = time.perf_counter()
         admin.create_topics([NewTopic(name, 1, 1)])[name].result(timeout=clients.TIMEOUT)
         taken.append(time.perf_counter() - started)
     return statistics.median(taken) * 1000

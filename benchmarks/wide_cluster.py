@@ -75,7 +75,8 @@ class WideTopics:
         return time.perf_counter() - began
 
     def _write(self, topics: Sequence[str]) -> float:
-        began, left = time.perf_counter(), _partitions_of(topics)
+        began = time.perf_counter()
+        left = _partitions_of(topics)
         with ThreadPoolExecutor(NODES) as threads:
             while True:
                 by_port: dict[int, list[PartitionName]] = defaultdict(list)
@@ -88,7 +89,8 @@ class WideTopics:
                 _pause(began, f"{len(left)} partitions take no record", PAUSE)
 
     def _settle(self) -> float:
-        began, left = time.perf_counter(), _partitions_of(self._topics)
+        began = time.perf_counter()
+        left = _partitions_of(self._topics)
         while True:
             known = self._partitions({topic for topic, _ in left})
             left -= {name for name, partition in known if len(partition.isr_nodes) == NODES}

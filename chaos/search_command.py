@@ -35,13 +35,16 @@ def search(
     for name in layers:
         check_layer(name)
     try:
-        seconds, first_seed = parse_duration(duration), parse_seed(seed)
+        seconds = parse_duration(duration)
+        first_seed = parse_seed(seed)
     except OptionError as error:
         raise typer.Exit(complain(str(error), MISUSE)) from None
 
     typer.echo(f"Searching for {duration}, from seed {first_seed}")
-    histories, failures = Counter[str](), Counter[str]()
-    began = reported = time.monotonic()
+    histories = Counter[str]()
+    failures = Counter[str]()
+    began = time.monotonic()
+    reported = began
     status = 0
     try:
         with closing(search_seeds(layers, first_seed, seconds, jobs)) as outcomes:

@@ -45,9 +45,11 @@ class _WithProcess(logging.Formatter):
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
-            name, now = "", 0.0
+            name = ""
+            now = 0.0
         else:
-            name, now = getattr(loop, "name", ""), loop.time()
+            name = getattr(loop, "name", "")
+            now = loop.time()
         fields = getattr(record, "kraft_fields", {})
         values = " ".join(f"{key}={value}" for key, value in fields.items())
         return f"{now:.6f} {name} {record.getMessage()} {values}"
@@ -120,7 +122,9 @@ def _run_many(
     console: Console, layer: str, seed: int, histories: int, jobs: int, *, coverage: bool = False
 ) -> int:
     counts: list[Counter[str]] = []
-    began, failed, digest = time.monotonic(), 0, 0
+    began = time.monotonic()
+    failed = 0
+    digest = 0
     for outcome in run_seeds(layer, seed, histories, jobs):
         digest = (digest * 31 + outcome.trace) & 0xFFFFFFFF
         if outcome.problem is not None:
@@ -215,7 +219,8 @@ def _line(search: Search) -> str:
 
 def _table_row(search: Search) -> str:
     layer, name, first, within, found, seconds = search
-    what, cells = LAYERS[layer].mutants[name].description, ["not found", f"{within} histories", ""]
+    what = LAYERS[layer].mutants[name].description
+    cells = ["not found", f"{within} histories", ""]
     if found is not None:
         problem = (found.problem or "").replace("|", "\\|")
         shown = problem if len(problem) <= SHOWN else f"{problem[:SHOWN]}…"
@@ -244,7 +249,8 @@ def mutants(
     ]
     if not chosen:
         raise typer.BadParameter(f"{only!r} is neither a planted bug nor a layer", param_hint="--only")
-    seed, missed = _seed(first, "--first"), 0
+    seed = _seed(first, "--first")
+    missed = 0
     describe = _table_row if markdown else _line
     if markdown:
         console.print(TABLE_HEAD)

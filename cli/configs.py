@@ -62,10 +62,12 @@ def show(options: ConfigsOptions) -> int:
     try:
         given = _settings(options)
         if options.topic:
-            resolved, derived = resolve_topic(ConfigLayers(_check_topic(given))), {}
+            resolved = resolve_topic(ConfigLayers(_check_topic(given)))
+            derived = {}
         else:
             config = _check_node(given, MachineDefaults())
-            resolved, derived = resolve_broker(ConfigLayers(static=config.static)), _derived(config)
+            resolved = resolve_broker(ConfigLayers(static=config.static))
+            derived = _derived(config)
     except ConfigError as error:
         return report_mistakes(error)
     for name in sorted(resolved, key=lambda name: (name not in given, name not in derived, name)):
@@ -172,7 +174,8 @@ def _listed(listeners: Iterable[ListenerAddress]) -> str:
 def _row(config: ResolvedConfig, setting: Setting | None, derived: str | None) -> str:
     text, origin = (config.text or "", "default") if derived is None else (derived, "derived")
     if setting is not None:
-        text, origin = "***" if config.key.sensitive else text, setting.origin
+        text = "***" if config.key.sensitive else text
+        origin = setting.origin
     if not config.key.obeyed:
         origin += ", without effect"
     return f"{config.name}={text}".ljust(_ORIGIN_COLUMN) + f"  {origin}"

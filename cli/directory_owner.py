@@ -69,7 +69,8 @@ def _owner_by_files(directory: Path, meta: bytes) -> Owner | None:
         return Owner.NODE
     if files.exists(journal / f"{1:020}.log") and not files.exists(journal / "partition.metadata"):
         return Owner.NODE
-    is_like_own, has_logs = _FIRST_META.fullmatch(meta) is not None, False
+    is_like_own = _FIRST_META.fullmatch(meta) is not None
+    has_logs = False
     for path in _files_of_logs(directory, names):
         if path.suffix == ".topic-id":
             return Owner.NODE

@@ -137,7 +137,8 @@ def _entries(options: FormatOptions) -> Iterator[tuple[str, str]]:
         return
     name = str(options.credentials_file)
     if name == "-":
-        name, data = "standard input", sys.stdin.buffer.read(_MAX_INPUT + 1)
+        name = "standard input"
+        data = sys.stdin.buffer.read(_MAX_INPUT + 1)
         if len(data) > _MAX_INPUT:
             raise ConfigError(f"{name}: has more than 1 MiB. Give one line for each user.")
         text = decode_text(data)
@@ -155,12 +156,15 @@ def parse_credential(text: str) -> InitialUser:
     entry = re.fullmatch(r"([\w-]+)=\[(.*)\]", text.strip(), re.DOTALL)
     if entry is None:
         raise ValueError(f"not of the form {_FORM}")
-    mechanism, values = entry[1], _options(entry[2])
+    mechanism = entry[1]
+    values = _options(entry[2])
     if "name" not in values or ("password" in values) == ("saltedpassword" in values):
         raise ValueError("give a name, and either password or saltedpassword")
     if not re.fullmatch(r"[0-9]{1,9}", rounds := values.get("iterations", str(MIN_ITERATIONS))):
         raise ValueError("iterations is not a number")
-    name, iterations, salt = values["name"], int(rounds), _decoded(values, "salt")
+    name = values["name"]
+    iterations = int(rounds)
+    salt = _decoded(values, "salt")
     if "password" in values:
         return initial_user(name, values["password"], mechanism, iterations, salt)
     check_credential(name, mechanism, iterations)
@@ -172,7 +176,8 @@ def parse_credential(text: str) -> InitialUser:
 
 def _options(text: str) -> dict[str, str]:
     values: dict[str, str] = {}
-    position, option = 0, re.compile(_OPTION, re.DOTALL)
+    position = 0
+    option = re.compile(_OPTION, re.DOTALL)
     while position < len(text):
         found = option.match(text, position)
         if found is None or found[1] not in _OPTIONS or found[1] in values:

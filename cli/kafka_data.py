@@ -112,7 +112,8 @@ def after_takeover(start: Start) -> Start:
                 f"{directory}: holds data of Apache Kafka that the node has not taken over with its other "
                 "directories. Remove it from log.dirs, or begin again after `kraft-node takeover discard`."
             )
-    log_dirs, directory = tuple(map(own_directory, start.log_dirs)), own_directory(start.directory)
+    log_dirs = tuple(map(own_directory, start.log_dirs))
+    directory = own_directory(start.directory)
     return replace(as_in_kafkas_place(start), log_dirs=log_dirs, directory=directory)
 
 

@@ -54,7 +54,8 @@ def _with_time_limits(given: Mapping[str, Setting]) -> dict[str, Setting]:
 def _old_addresses(start: Start) -> Iterator[str]:
     """A mistake for each address that depends on Kafka's version. A guess could open or move a port."""
     for key, (host_key, port_key) in _OLD_ADDRESS_KEYS.items():
-        host, port = start.text(host_key), start.text(port_key) or start.text("port") or _DEFAULT_PORT
+        host = start.text(host_key)
+        port = start.text(port_key) or start.text("port") or _DEFAULT_PORT
         old = start.given.get(host_key if host else port_key)
         is_in_file = old is not None and old.source is SettingSource.FILE
         if old is not None and is_in_file and not start.text(key) and (host or port != _DEFAULT_PORT):

@@ -77,7 +77,8 @@ def _read_own(directory: str) -> Voter:
 
 
 def _recover(config: NodeConfig, own: Voter, *, execute: bool) -> list[str]:
-    storage, directory = open_storage(make_room=None), config.metadata_dir
+    storage = open_storage(make_room=None)
+    directory = config.metadata_dir
     configured = {each.node_id: (each.address.host, each.address.port) for each in config.cluster.voters}
     plan = plan_recovery(storage, directory, own, configured)
     with ThreadPoolExecutor() as threads:

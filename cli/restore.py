@@ -165,7 +165,8 @@ def _answer(pipe: Connection, parent: int, config: NodeConfig, url: str, at: str
 
 
 async def _check_backup(config: NodeConfig, url: str, at: str) -> _Checked:
-    named, number = CatalogName.parse(at), number_in(at)
+    named = CatalogName.parse(at)
+    number = number_in(at)
     is_time = named is None and number is None and not means_newest(at) and not is_point_name(at)
     at_ms = _time_ms(at) if is_time else None
     configuration = BrokerConfiguration(config.node_id, config.static, secrets=config.secrets)
@@ -184,7 +185,8 @@ async def _check_backup(config: NodeConfig, url: str, at: str) -> _Checked:
         )
     if not config.settings[WITHOUT_SECURITY]:
         _check_security(config, point.image)
-    warnings, authority = list(_warnings(name)), None
+    warnings = list(_warnings(name))
+    authority = None
     is_secure = config.is_member and config.requires_tls
     if is_secure and not config.settings[NEW_AUTHORITY]:
         if (key := settings.get(SECRETS_KEY)) and not without_secrets:

@@ -60,7 +60,8 @@ class LiveRecords:
 
     def add(self, record: LogRecord) -> None:
         """Follow a record that has its offset."""
-        key, value = record.key, record.value
+        key = record.key
+        value = record.value
         self.written += 1 if value is None else 1 + len(value) // BYTES_PER_RECORD
         if value is not None and record.transactional:
             self._open.setdefault(record.producer_id, {})[key] = record.offset
@@ -94,7 +95,8 @@ class LiveRecords:
         for key, offset in pending.items():
             if offset > self._latest.get(key, -1):
                 self._latest.pop(key, None)
-                self._latest[key], self._markers[key] = offset, marker_offset
+                self._latest[key] = offset
+                self._markers[key] = marker_offset
 
     def needs_checkpoint(self, interval: int) -> bool:
         """Whether at least `interval` records follow the latest checkpoint.
@@ -116,7 +118,9 @@ class LiveRecords:
 def encode_checkpoint(checkpoint: Checkpoint) -> Iterator[bytes]:
     """The parts of a checkpoint's value. Each part is one step of work."""
     yield _HEADER.pack(_VERSION, checkpoint.end)
-    compressor, offsets, last = zlib.compressobj(1), iter(checkpoint.offsets), 0
+    compressor = zlib.compressobj(1)
+    offsets = iter(checkpoint.offsets)
+    last = 0
     while chunk := list(islice(offsets, _OFFSETS_PER_STEP)):
         distances = (offset - previous for previous, offset in pairwise((last, *chunk)))
         yield compressor.compress(b"".join(map(_DISTANCE.pack, distances)))

@@ -46,7 +46,8 @@ value_of: Final = attrgetter("value")
 
 def size_of(records: Sequence[LogRecord]) -> int:
     """Upper bound of the records' bytes in a batch."""
-    keys, values = map(key_of, records), filter(None, map(value_of, records))
+    keys = map(key_of, records)
+    values = filter(None, map(value_of, records))
     return sum(map(len, keys)) + sum(map(len, values)) + len(records) * RECORD_OVERHEAD
 
 

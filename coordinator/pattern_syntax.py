@@ -99,7 +99,8 @@ class _Translation:
 
     def add(self, token: re.Match[str]) -> None:
         text = token[0]
-        (size, cost), self._operand = self._operand, (0, 0.0)
+        (size, cost) = self._operand
+        self._operand = (0, 0.0)
         match token.lastgroup:
             case "plain":
                 self._operand = 1, _FOLDED_COST if self._ignores_case else _PLAIN_COST
@@ -150,7 +151,8 @@ class _Translation:
         if self._group_starts:
             raise ValueError("missing )")
         self.pieces.append(PatternPiece("".join(self._parts), round(self._cost)))
-        self._parts, self._cost = [self._flags], len(self._flags)
+        self._parts = [self._flags]
+        self._cost = len(self._flags)
 
 
 def _count(repeat: re.Match[str]) -> int:

@@ -196,7 +196,8 @@ def _list(clients: Sequence[Client]) -> int:
 def _run_program(name: str) -> int:
     """Run a trial, and keep the files of a failed trial. Raises Unavailable."""
     jars = programs.download_flink() if name == "flink" else programs.download()
-    title, folder = f"{name} {programs.version(jars)}", Path(tempfile.mkdtemp(prefix="kraft-interop-"))
+    title = f"{name} {programs.version(jars)}"
+    folder = Path(tempfile.mkdtemp(prefix="kraft-interop-"))
     _CONSOLE.print(f"{title} through a broker's death …")
     try:
         tally = asyncio.run(run_trial(name, jars, folder))

@@ -64,7 +64,8 @@ def read_line(report: Report, line: bytes) -> None:
         raise OutputFormatError(f"not JSON: {line[:200]!r}") from bad
     match content:
         case {"library": str(library), "version": str(version)}:
-            report.library, report.version = library, version
+            report.library = library
+            report.version = version
         case {"step": str(step), "outcome": str(outcome), **rest}:
             _check(report, step, outcome)
             report.outcomes[step] = Outcome(outcome, _one_line(rest.get("detail", "")))

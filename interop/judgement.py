@@ -63,7 +63,8 @@ def differences(
     """
     listed = list(known)
     for step in EXPECTED:
-        outcome, wanted = ours.get(step, MISSING), expected(step, kafka)
+        outcome = ours.get(step, MISSING)
+        wanted = expected(step, kafka)
         if outcome == UNSUPPORTED and (kafka is None or wanted == UNSUPPORTED):
             continue
         if outcome == wanted and outcome not in (FAILED, MISSING):

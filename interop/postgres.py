@@ -25,7 +25,8 @@ def _programs() -> Path:
 @contextmanager
 def postgres_server(**settings: object) -> Iterator[int]:
     """Run a server, and give its port. The user `postgres` needs no password for the database `postgres`."""
-    user, port = None if posix.os.geteuid() else "nobody", reserve_port()  # the server refuses to run as root
+    user = None if posix.os.geteuid() else "nobody"  # the server refuses to run as root
+    port = reserve_port()
     settings = {"port": port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", **settings}
     with tempfile.TemporaryDirectory(prefix="kraft-postgres-") as data:
 

@@ -139,7 +139,8 @@ def _api(
     forwarded: bool = False,
 ) -> Api:
     name = "".join(word.capitalize() for word in key.name.split("_"))
-    low, high = versions[0], versions[-1]
+    low = versions[0]
+    high = versions[-1]
     advertised = low if advertised_min is None else advertised_min
     return Api(key, name, low, high, advertised, flexible_from, forwarded, subject, effect)
 
@@ -148,7 +149,8 @@ def _versions(first: int, last: int) -> range:
     return range(first, last + 1)
 
 
-_READS, _CHANGES = Effect.READS, Effect.CHANGES
+_READS = Effect.READS
+_CHANGES = Effect.CHANGES
 
 _TABLE = (
     _api(ApiKey.PRODUCE, "records", _CHANGES, _versions(3, 13), 9, advertised_min=0),

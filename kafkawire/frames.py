@@ -61,7 +61,8 @@ class FrameReader:
             raise ValueError(f"a capacity of {capacity} bytes is less than {2 * LEAST_ROOM}")
         self._max_frame = max_frame
         self._usual = capacity
-        self._capacity = self._least = min(capacity, _FIRST_CAPACITY)
+        self._capacity = min(capacity, _FIRST_CAPACITY)
+        self._least = self._capacity
         self._buffer: bytearray | mmap.mmap = bytearray(self._capacity)
         self._view = memoryview(self._buffer)
         self._read = 0
@@ -168,7 +169,8 @@ class FrameReader:
         available = self._write - start
         if available < _SIZE_BYTES:
             if available == 0:
-                self._read = self._write = 0
+                self._read = 0
+                self._write = 0
                 if self._capacity > self._usual:
                     self._shrink()
             return None
@@ -218,7 +220,8 @@ class FrameReader:
         buffered = self._write - self._read
         if capacity == self._capacity:
             self._view[:buffered] = self._view[self._read : self._write]
-            self._read, self._write = 0, buffered
+            self._read = 0
+            self._write = buffered
         else:
             self._replace(capacity)
 
@@ -234,8 +237,11 @@ class FrameReader:
     def _switch_to(self, buffer: bytearray | mmap.mmap) -> None:
         buffered = self._write - self._read
         buffer[:buffered] = self._view[self._read : self._write]
-        self._buffer, self._view, self._capacity = buffer, memoryview(buffer), len(buffer)
-        self._read, self._write = 0, buffered
+        self._buffer = buffer
+        self._view = memoryview(buffer)
+        self._capacity = len(buffer)
+        self._read = 0
+        self._write = buffered
 
     def _shrink(self) -> None:
         """Release an enlarged buffer: at once if it is large, otherwise after a run of small frames.

@@ -85,7 +85,8 @@ def encode_response_in_pieces(
 ) -> Steps[list[bytes]]:
     """Encode like `encode_response_in_steps`, but leave a long frame in pieces."""
     response.before_encoding(version)
-    pieces, out = [], bytearray()
+    pieces = []
+    out = bytearray()
     for _ in encode_in_steps(_layout(key, "Response", version), response, out):
         if len(out) >= _PIECE:
             pieces.append(bytes(out))

@@ -44,7 +44,9 @@ class PageWriter[K, V]:
             del self.pages[number]
 
     def _copy(self, number: int) -> dict[K, V]:
-        page = self.pages[number] = self._copied[number] = self.pages.get(number, _EMPTY).copy()
+        page = self.pages.get(number, _EMPTY).copy()
+        self.pages[number] = page
+        self._copied[number] = page
         return page
 
 
@@ -168,17 +170,18 @@ class MapWriter[K, V]:
             self.result._size -= 1
 
     def _begin(self) -> PageWriter[K, V]:
-        base, self.result = self.result, SharedMap()
-        pages = self._pages = PageWriter(base._pages)
-        self.result._pages, self.result._directory, self.result._size = (
-            pages.pages,
-            base._directory,
-            base._size,
-        )
+        base = self.result
+        self.result = SharedMap()
+        pages = PageWriter(base._pages)
+        self._pages = pages
+        self.result._pages = pages.pages
+        self.result._directory = base._directory
+        self.result._size = base._size
         return pages
 
     def _begin_directory(self) -> PageWriter[K, int]:
-        directory = self._directory = PageWriter(self.result._directory)
+        directory = PageWriter(self.result._directory)
+        self._directory = directory
         self.result._directory = directory.pages
         return directory
 
@@ -192,10 +195,12 @@ def keys_unlike[K](these: Mapping[K, object], those: Mapping[K, object]) -> list
         return []
     if not (isinstance(these, SharedMap) and isinstance(those, SharedMap)):
         return list(_unlike(these, those))
-    ours, theirs = these._pages, those._pages
+    ours = these._pages
+    theirs = those._pages
     found: list[K] = []
     for number in _unlike(ours, theirs):
-        page, other = ours[number], theirs.get(number, _EMPTY)
+        page = ours[number]
+        other = theirs.get(number, _EMPTY)
         # A key that was removed and added again may have its old value on another page.
         found += [
             key for key in _unlike(page, other) if key in other or those.get(key, _ABSENT) is not page[key]
@@ -253,5 +258,6 @@ class IndexWriter[Label, K, V]:
     def _begin(self, label: Label) -> PageWriter[K, V]:
         if not self._writers:
             self.result = self.result.copy()
-        writer = self._writers[label] = PageWriter(self.result.get(label, _EMPTY))
+        writer = PageWriter(self.result.get(label, _EMPTY))
+        self._writers[label] = writer
         return writer

@@ -32,7 +32,8 @@ def with_throttle_time[Payload](
     """The parts of a frame with the throttle time. A response without the field stays as it is."""
     if not has_throttle_time(key, version):
         return parts
-    value, position = _INT32.pack(throttle_ms), _fixed_position(key, version)
+    value = _INT32.pack(throttle_ms)
+    position = _fixed_position(key, version)
     if position is not None and isinstance(first := parts[0], bytes) and len(first) >= position + 4:
         return [first[:position] + value + first[position + 4 :], *parts[1:]]
     frame = b"".join(parts)  # type: ignore[arg-type] # only fetches have payloads, and their field comes first

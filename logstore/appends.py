@@ -91,7 +91,8 @@ class QueuedAppend:
         """The result, or the error, that the append would have had without the queue. Ask only once."""
         if not self.busy.is_over:
             violated("a queued append is awaited before its result", log=self._content.directory)
-        outcome, self._outcome = self._outcome, None  # a kept error would keep the records' buffer
+        outcome = self._outcome
+        self._outcome = None  # a kept error would keep the records' buffer
         if outcome is None:
             raise StorageError(self._content.directory, self._content.failure or "the log was deleted")
         if isinstance(outcome, LogAppendInfo):
@@ -117,7 +118,8 @@ def writing_in_thread(
     The caller then passes each part to `LogContent.note_write`, and counts its batches.
     """
     segment = content.segments.active
-    write_at, position = segment.file.appender(), segment.size
+    write_at = segment.file.appender()
+    position = segment.size
     size = sum(map(len, parts))
     # After each write, the thread must wait for the GIL. That costs more than the copy of small parts.
     are_joined = len(parts) > 1 and size < JOINED_BELOW * len(parts)

@@ -23,6 +23,7 @@ class Busy:
     def end(self) -> None:
         """Mark the change as over, and call the waiters."""
         self.is_over = True
-        waiters, self.waiters = self.waiters, {}
+        waiters = self.waiters
+        self.waiters = {}
         for waiter in waiters:
             waiter()

@@ -157,7 +157,8 @@ class ChangeQueue:
 
     def abandon(self) -> None:
         """Drop all changes for good, and leave the files as a crash would. A running job still ends."""
-        dropped, self._queued = self._queued, ()
+        dropped = self._queued
+        self._queued = ()
         self._job = None
         self.blocks_appends = False
         self.is_abandoned = True
@@ -240,5 +241,6 @@ class LogChanges(ChangeQueue):
 
     def abandon(self) -> None:
         """See `ChangeQueue`. Also ends the reference cycles with the log and its runner."""
-        self._fail_log = self._wake_runner = None
+        self._fail_log = None
+        self._wake_runner = None
         super().abandon()

@@ -110,7 +110,8 @@ class LogContent:
         recovery_point: int,
         now_ms: int,
     ) -> None:
-        self.storage, self.directory = storage, directory
+        self.storage = storage
+        self.directory = directory
         self.changes = LogChanges(self.fail)
         self.large_append_bytes = NEVER_LARGE
         """The size from which an append is worth a thread of its own."""
@@ -121,16 +122,20 @@ class LogContent:
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory)
-        self._batches_since_snapshot = self._unreported = 0
+        self._batches_since_snapshot = 0
+        self._unreported = 0
         self._checkpoints = CheckpointWriter()
         self._entries_save: Busy | None = None
-        self._requested_start = self._requested_local_start = 0
+        self._requested_start = 0
+        self._requested_local_start = 0
         self.on_appended: tuple[AppendObserver, ...] = ()
         self.reported_bytes = 1 << 20
         """Appended bytes that are collected for one call of `on_appended`."""
-        self.config, self.segments = config, Segments(loaded.files, loaded.segments, self.changes.sync_soon)
+        self.config = config
+        self.segments = Segments(loaded.files, loaded.segments, self.changes.sync_soon)
         self.end_offset = self.segments.active.next_offset
-        self.local_start = self.log_start = self.segments.first_offset
+        self.local_start = self.segments.first_offset
+        self.log_start = self.local_start
         self.epochs = loaded.epochs
         self.epochs_unsaved = loaded.epochs_unsaved
         """Whether the epoch checkpoint is out of date. The next sync writes the checkpoint."""
@@ -165,7 +170,8 @@ class LogContent:
         self.last_written: BatchHeader | None = None
         """The header of the last batch if this process has appended that batch; its offsets may be stale."""
         self.manifest = Manifest(storage, loaded.listing)
-        self._is_manifest_queued = self._has_only_rolled = False
+        self._is_manifest_queued = False
+        self._has_only_rolled = False
 
     def known_checksum(self, next_offset: int) -> int | None:
         """The checksum of the uncompacted batch before `next_offset`, if it is known without a read."""
@@ -254,7 +260,8 @@ class LogContent:
 
     def until_idle(self) -> LogSteps[None]:
         """Wait until no change is queued, as long work must before it replaces files."""
-        waiters, waiter = self._waiters() or set(), object()
+        waiters = self._waiters() or set()
+        waiter = object()
         waiters.add(waiter)
         self.idle_waiters = weakref.ref(waiters)
         while (busy := self.changes.busy()) is not None:
@@ -358,7 +365,8 @@ class LogContent:
         """
         self._is_manifest_queued = False
         known = self.manifest.entries_before_roll(self.segments.all) if self._has_only_rolled else ()
-        start, listing = self.requested_start, self.requested_listing(known)
+        start = self.requested_start
+        listing = self.requested_listing(known)
         yield from self.recording(listing, durable=self.syncs_each_append)
         has_risen = start > self.log_start
         self.local_start = max(listing.start, self.local_start)
@@ -417,7 +425,8 @@ class LogContent:
     def enter(self, parts: Sequence[Buffer]) -> Callable[[], None] | None:
         """Give entries to the batches that a thread is about to write. Returns that thread's further work."""
         segment = self.segments.active
-        position, continues = segment.size, True
+        position = segment.size
+        continues = True
         for part in parts:
             continues &= segment.entries.add(position, part)
             position += len(part)
@@ -452,7 +461,8 @@ class LogContent:
 
     def note_write(self, data: Buffer, batches: int) -> None:
         """Account for new bytes in the active segment's file, before `Segment.note` counts them."""
-        segment, size = self.segments.active, len(data)
+        segment = self.segments.active
+        size = len(data)
         if self.config.keeps_recovery_checkpoint:
             self._checkpoints.note_write(segment, data, batches)
         segment.written_ms = self.now_ms
@@ -462,7 +472,8 @@ class LogContent:
             self._report_appends(segment.file, segment.size + size)
 
     def _report_appends(self, file: SegmentFile, end: int) -> None:
-        start, self._unreported = max(0, end - self._unreported), 0
+        start = max(0, end - self._unreported)
+        self._unreported = 0
         for observer in self.on_appended:
             observer(file, start, end)
 
@@ -525,7 +536,8 @@ class LogContent:
 
     def note_new_epoch(self) -> None:
         """Have the next sync write the epochs. Until then, recovery rebuilds the epoch from the batches."""
-        self.epochs_unsaved = self.durability.epochs_changed = True
+        self.epochs_unsaved = True
+        self.durability.epochs_changed = True
         self._unsaved_epoch_start = None
 
     def assign_newer_epoch(self, epoch: int, start_offset: int) -> None:
@@ -557,13 +569,15 @@ class LogContent:
         if self.epochs.is_guessed:
             self.epochs_unsaved = False
             return True
-        entries, self._unsaved_epoch_start = self.epochs.entries, None
+        entries = self.epochs.entries
+        self._unsaved_epoch_start = None
         write = partial(
             write_epochs_if_room, self.storage, self.directory, entries, self.config.checksums_epochs, durable
         )
         had_room = yield from self.changes.in_thread(write)
         self.epochs_unsaved = not had_room or self.epochs.entries != entries
-        self.durability.epochs_changed = self.durability.names_changed = True
+        self.durability.epochs_changed = True
+        self.durability.names_changed = True
         return had_room
 
     # Syncing.
@@ -595,7 +609,8 @@ class LogContent:
         self.truncations += 1
         self.erased_to = 0
         self.last_written = None
-        self._requested_start = self._requested_local_start = 0
+        self._requested_start = 0
+        self._requested_local_start = 0
         self.durability.lower(offset)
 
     # Replacing segments.

@@ -33,7 +33,8 @@ def append_copied(
     new_from: int,
 ) -> LogAppendInfo | QueuedAppend:
     """See `Log.append_as_follower`. No queued change may block appends."""
-    end, large = content.end_offset, content.large_append_bytes
+    end = content.end_offset
+    large = content.large_append_bytes
     batches = check_leader_batches(
         records,
         end,
@@ -44,7 +45,9 @@ def append_copied(
     )
     if not batches:
         return LogAppendInfo(end, end - 1, -1, content.log_start, False)
-    view, first, last = memoryview(records), batches[0], batches[-1]
+    view = memoryview(records)
+    first = batches[0]
+    last = batches[-1]
     size = last.position + last.size
     is_one_write = (
         first.header.base_offset >= end
@@ -119,7 +122,8 @@ def _fits_active_segment(content: LogContent, batches: list[StampedBatch], size:
     """Whether batches of `size` bytes are one run without a roll. An empty segment takes any one batch."""
     if len(batches) == 1:
         return not _must_roll(content, size, batches[0])
-    config, newest = content.config, max([batch.largest_timestamp for batch in batches])
+    config = content.config
+    newest = max([batch.largest_timestamp for batch in batches])
     is_full = content.segments.must_roll(config, size, batches[-1].next_offset, newest, content.now_ms)
     return not is_full and size <= config.segment_bytes
 

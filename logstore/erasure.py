@@ -58,7 +58,9 @@ class Erasure:
         segment, and a log is rewritten at most once in that time. No deadline is ever postponed, and further
         deletions in the same segment share its deadline.
         """
-        content, start, erased_to = self._content, self._content.log_start, self.erased_to
+        content = self._content
+        start = self._content.log_start
+        erased_to = self.erased_to
         if start <= erased_to:
             return ()
         latest_ms = now_ms + content.config.segment_ms
@@ -100,7 +102,8 @@ class Erasure:
         yield from content.sync_names()
 
     def _unless_changed[T](self, segment: Segment, steps: LogSteps[T]) -> LogSteps[T]:
-        content, layout = self._content, self._layout
+        content = self._content
+        layout = self._layout
 
         def check() -> None:
             if content.failure is not None or self._layout != layout or content.segments.has_deleted(segment):
@@ -125,7 +128,8 @@ class Erasure:
 
 
 def _has_records_below(segment: Segment, facts: LogFacts, start: int) -> LogSteps[bool]:
-    reader, end = BatchReader(segment, facts, DEFAULT_CHUNK), segment.base_offset
+    reader = BatchReader(segment, facts, DEFAULT_CHUNK)
+    end = segment.base_offset
     while end < start and not reader.at_end:
         header, data = yield from reader.next()
         if (yield from _remainder(header, data, start)) != data:

@@ -21,10 +21,12 @@ def epochs_with_gaps(
     content: LogContent, batches: Sequence[StampedBatch], starts: Sequence[EpochStart]
 ) -> list[EpochStart]:
     """The log's epochs, up to the last one that begins in a gap before one of `batches`; else empty."""
-    epochs, end = EpochCache(content.epochs.entries), content.end_offset
+    epochs = EpochCache(content.epochs.entries)
+    end = content.end_offset
     wanted: list[EpochStart] = []
     for batch in batches:
-        epoch, base_offset = batch.header.partition_leader_epoch, batch.header.base_offset
+        epoch = batch.header.partition_leader_epoch
+        base_offset = batch.header.base_offset
         if epoch > epochs.latest and epochs.assign_copied(epoch, end, base_offset, starts):
             wanted = list(epochs.entries)
         end = batch.next_offset

@@ -58,7 +58,8 @@ def write_identity(storage: Storage, path: str, text: str) -> None:
 
 def keep_copy(storage: Storage, path: str, parse: Callable[[str], object]) -> bool:
     """Make a file and its copy agree. Returns whether the file was repaired. Raises StorageError."""
-    text, copy = storage.read_text(path), read_copy(storage, path)
+    text = storage.read_text(path)
+    copy = read_copy(storage, path)
     if text is None:
         return False
     if (intact := intact_text(text, copy, parse)) != text:

@@ -63,10 +63,12 @@ def append_for_client(
         prepared = prepare_at_once(records, header, config, now_ms)
         if isinstance(prepared, LongPreparation):
             return prepared
-        records, header = prepared, read_header(prepared)  # recompression makes a new batch
+        records = prepared  # recompression makes a new batch
+        header = read_header(prepared)
 
     if chain is None:
-        offset, timestamp = content.end_offset, now_ms if is_stamped else header.max_timestamp
+        offset = content.end_offset
+        timestamp = now_ms if is_stamped else header.max_timestamp
         end = offset + header.last_offset_delta + 1
         is_full = content.segments.must_roll(config, len(records), end, timestamp, now_ms)
         if is_full and (busy := roll(content)) is not None:
@@ -75,10 +77,12 @@ def append_for_client(
         offset = chain.end_offset  # asked again, since decoding may have changed the batch
     else:
         return chain.busy
-    batch, append_time_ms = writable(records), -1
+    batch = writable(records)
+    append_time_ms = -1
     if is_stamped:
         stamp_log_append_time(batch, 0, header, now_ms)
-        header, append_time_ms = read_header(batch), now_ms
+        header = read_header(batch)
+        append_time_ms = now_ms
     stamp(batch, 0, offset, leader_epoch)
     if leader_epoch != content.epochs.latest:
         content.assign_newer_epoch(leader_epoch, offset)
@@ -106,7 +110,8 @@ def append_for_cluster(
         is_full = content.segments.must_roll(content.config, header.size, end, header.max_timestamp, now_ms)
         if is_full and (busy := roll(content)) is not None:
             return busy
-    batch, offset = writable(records), content.end_offset if chain is None else chain.end_offset
+    batch = writable(records)
+    offset = content.end_offset if chain is None else chain.end_offset
     stamp(batch, 0, offset, leader_epoch)
     if leader_epoch != content.epochs.latest:
         content.assign_newer_epoch(leader_epoch, offset)
@@ -128,7 +133,8 @@ def _count(
     first_offset = content.end_offset
     next_offset = first_offset + header.last_offset_delta + 1
     segment.note(size, next_offset, header.max_timestamp)
-    content.end_offset, content.last_written = next_offset, header
+    content.end_offset = next_offset
+    content.last_written = header
     if header.producer_id >= 0:
         content.note_producer(header, marker, first_offset)
     return LogAppendInfo(first_offset, next_offset - 1, append_time_ms, content.log_start, False)

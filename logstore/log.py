@@ -154,7 +154,8 @@ class Log:
         last = loaded.verified_last
         checksum = None if last is None else comparable_checksum(last)
         if last is not None and last.next_offset == content.end_offset and checksum is not None:
-            content.restored_end, content.restored_checksum = last.next_offset, checksum
+            content.restored_end = last.next_offset
+            content.restored_checksum = checksum
         content.resume_starts(log_start, loaded.listing)
         content.changes.submit(content.recording_present_parts(), ChangeKind.BACKGROUND)
         return cls(directory, content, loaded)
@@ -188,7 +189,8 @@ class Log:
         content.prepared = content.version
         content.find_manifest()
         if summary.checksum is not None:
-            content.restored_end, content.restored_checksum = end, summary.checksum
+            content.restored_end = end
+            content.restored_checksum = summary.checksum
         if end:  # an empty log was not synced
             content.durability.names_changed = False
             content.durability.epochs_changed = summary.epochs_unsaved
@@ -299,8 +301,10 @@ class Log:
         self._choose_writer()
 
     def _choose_writer(self) -> None:
-        content, at_once = self._content, self._writes_at_once
-        large = content.large_append_bytes = NEVER_LARGE if at_once else self._large_append_bytes
+        content = self._content
+        at_once = self._writes_at_once
+        large = NEVER_LARGE if at_once else self._large_append_bytes
+        content.large_append_bytes = large
         content.queued_append_bytes = 0 if self._queues_small_appends and not at_once else large
 
     def busy(self) -> Busy | None:
@@ -694,7 +698,8 @@ class Log:
         if self.changes.is_served:
             violated("the event loop never syncs a log", log=self.directory)
         self.prepare_periodic_sync()
-        end, files = self.end_offset, self.files_to_sync()
+        end = self.end_offset
+        files = self.files_to_sync()
         assert not isinstance(files, Busy), "only a served log is ever busy"
         for file in files:
             file.sync()
@@ -741,7 +746,8 @@ class Log:
 
 def _check_bucket_has(log: Log, end: int) -> None:
     """Check the invariants under which the local records below `end` may leave the disk."""
-    remote, start = log.remote, log.local_start_offset
+    remote = log.remote
+    start = log.local_start_offset
     if end <= start:  # the removal is recorded already, and only the files are left
         return
     if not log.config.offloads:

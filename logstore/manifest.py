@@ -128,7 +128,8 @@ class Manifest:
         self, changes: ChangeQueue, directory: str, listing: Listing, first_offset: int, *, durable: bool
     ) -> Change:
         """Replace the file in a thread. `first_offset` is the base offset of the log's first segment."""
-        storage, is_first = self._storage, not self.exists
+        storage = self._storage
+        is_first = not self.exists
 
         def write() -> bool:
             if is_first:  # the first segments may have gone before the log had a mark
@@ -182,7 +183,8 @@ def marked_first(names: Iterable[str]) -> int:
 
 def mark_first(storage: Storage, directory: str, old: int, new: int) -> None:
     """Move the mark of the first segment, which must never lie before that segment. Raises StorageError."""
-    old_path, new_path = path_of(directory, old, FIRST), path_of(directory, new, FIRST)
+    old_path = path_of(directory, old, FIRST)
+    new_path = path_of(directory, new, FIRST)
     with contextlib.suppress(StorageFullError):  # retention must go on
         if not new:
             storage.remove(old_path)

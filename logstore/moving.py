@@ -97,7 +97,8 @@ class LogCopy:
     @property
     def history(self) -> tuple[int | None, ...]:
         """A value that stays the same while the log only grows."""
-        content, segments = self._content, self._content.segments
+        content = self._content
+        segments = self._content.segments
         edits = sum(segment.file.edits for segment in segments.all)
         starts = content.log_start, content.local_start, segments.first_offset
         return *self._small_files_version(), *starts, content.purges.end, edits
@@ -107,7 +108,8 @@ class LogCopy:
         return known.size if known is not None and self._is_current(known) else 0
 
     def _is_current(self, copied: _Copied) -> bool:
-        segments, segment = self._content.segments, copied.segment
+        segments = self._content.segments
+        segment = copied.segment
         is_in_log = segments.all[segments.holding(segment.base_offset)] is segment
         return is_in_log and segment.file.edits == copied.edits
 
@@ -163,10 +165,12 @@ class LogCopy:
     def _copy_batches(self, segment: Segment, chunk: int, *, durable: bool) -> LogSteps[None]:
         copied = self._segments.get(segment.base_offset)
         if copied is None or not self._is_current(copied):
-            copied = self._segments[segment.base_offset] = _Copied(segment, segment.file.edits)
+            copied = _Copied(segment, segment.file.edits)
+            self._segments[segment.base_offset] = copied
         if not self._is_current(copied) or (copied.is_synced and copied.size == segment.size):
             return
-        copied.is_synced, end = False, segment.size
+        copied.is_synced = False
+        end = segment.size
         synced_to = segment.next_offset if durable else self._synced_end
         path = path_of(self.directory, segment.base_offset, LOG)
         with contextlib.closing(self._storage.open(path, create=True)) as target:
@@ -185,7 +189,8 @@ class LogCopy:
                 yield from in_thread(target.sync)
         has_unsaved_entries = bool(segment.entries.unsaved)
         if self._content.config.keeps_entries and self._is_current(copied):
-            source, path = segment.path(ENTRIES), path_of(self.directory, segment.base_offset, ENTRIES)
+            source = segment.path(ENTRIES)
+            path = path_of(self.directory, segment.base_offset, ENTRIES)
             adapt = partial(segment.entries.first_slot_of_copy, synced_to=synced_to)
             copy = partial(
                 _copy_entries, self._storage, source, path, copied.entries_size, adapt, durable=durable
@@ -196,7 +201,8 @@ class LogCopy:
         copied.is_synced = durable and not has_unsaved_entries
 
     def _copy_small_files(self, *, durable: bool) -> LogSteps[None]:
-        content, version = self._content, self._small_files_version()
+        content = self._content
+        version = self._small_files_version()
         closed = [self._segments.get(segment.base_offset) for segment in content.segments.all[:-1]]
         names = [
             name
@@ -207,7 +213,8 @@ class LogCopy:
         for name in names:
             is_synced = name in self._synced_files
             self._synced_files.discard(name)
-            source, target = f"{content.directory}/{name}", f"{self.directory}/{name}"
+            source = f"{content.directory}/{name}"
+            target = f"{self.directory}/{name}"
             copy = partial(_copy_file, self._storage, source, target, is_synced=is_synced, durable=durable)
             if (yield from in_thread(copy)):
                 self._synced_files.add(name)

@@ -136,7 +136,8 @@ def _valid_records(
 
 def _renumbered(header: BatchHeader, payload: memoryview) -> LogSteps[memoryview | None]:
     """The records with consecutive offsets. None if they are malformed, or would grow beyond the limit."""
-    cursor, section = RecordCursor(payload, header.record_count, ANY_OFFSETS), bytearray()
+    cursor = RecordCursor(payload, header.record_count, ANY_OFFSETS)
+    section = bytearray()
     try:
         while cursor.next_step() and len(section) <= MAX_DECOMPRESSED_BYTES:
             renumber(section, cursor)

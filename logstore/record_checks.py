@@ -52,7 +52,8 @@ def is_valid_as_sent(records: Buffer, header: BatchHeader, config: LogConfig, no
     payload = unpack_quickly(codec, section, _BYTES_AT_ONCE) if codec else section
     if payload is None:
         return False
-    validation, steps = _validation(header, payload, config, now_ms), 1
+    validation = _validation(header, payload, config, now_ms)
+    steps = 1
     while validation.step():
         steps += 1
         if steps > _STEPS_AT_ONCE:

@@ -63,7 +63,8 @@ def count_expired(
 
     `offloads` means that the records stay readable in the bucket.
     """
-    segments, start = content.segments.all, content.local_start
+    segments = content.segments.all
+    start = content.local_start
     future_from_ms = policy.now_ms if offloads else None
 
     def is_below_start(local: _LocalSegment) -> bool:
@@ -149,7 +150,8 @@ def remove_segments(
     Busy for the write of the manifest.
     """
     segments = content.segments
-    end, new_first = segments.all[count - 1].next_offset, segments.all[count].base_offset
+    end = segments.all[count - 1].next_offset
+    new_first = segments.all[count].base_offset
     if end > high_watermark:
         violated(
             "retention deletes only committed records",

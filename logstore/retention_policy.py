@@ -68,7 +68,8 @@ class RetentionPolicy(msgspec.Struct, frozen=True):
     @classmethod
     def of_disk(cls, config: LogConfig, now_ms: int) -> RetentionPolicy:
         """The policy that takes uploaded segments of a tiered log off the disk."""
-        age, size = config.local_retention_ms, config.local_retention_bytes
+        age = config.local_retention_ms
+        size = config.local_retention_bytes
         return cls(
             now_ms,
             max_age_ms=config.retention_ms if age == AS_WHOLE_LOG else age,

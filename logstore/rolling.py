@@ -29,7 +29,8 @@ def roll(content: LogContent) -> Busy | None:
         return None
     if content.roll_failure is None:
         busy = content.changes.submit(_rolling_or_keeping_error(content), ChangeKind.BARRIER)
-    failure, content.roll_failure = content.roll_failure, None
+    failure = content.roll_failure
+    content.roll_failure = None
     if failure is not None:
         raise failure
     return busy
@@ -45,9 +46,12 @@ def _rolling_or_keeping_error(content: LogContent) -> Change:
 def rolling(content: LogContent) -> Change:
     """The roll itself, as a part of a BARRIER change. Raises StorageError."""
     yield from content.saving_entries()
-    segments, offset = content.segments, content.end_offset
-    storage, path = segments.files.storage, path_of(content.directory, offset, LOG)
-    entries_path, keeps_entries = path_of(content.directory, offset, ENTRIES), content.config.keeps_entries
+    segments = content.segments
+    offset = content.end_offset
+    storage = segments.files.storage
+    path = path_of(content.directory, offset, LOG)
+    entries_path = path_of(content.directory, offset, ENTRIES)
+    keeps_entries = content.config.keeps_entries
     save_snapshot = None if content.is_barred else content.snapshots.saving(offset, content.producers)
     save_indexes = segments.active.saving()
 

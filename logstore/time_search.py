@@ -242,6 +242,7 @@ def largest_in_batch(header: BatchHeader, batch: bytes, start: int) -> LogSteps[
         nonlocal largest
         later = None
         while seek(cursor, start - header.base_offset, later):
-            largest, later = max(largest, _timestamp_of(header, cursor)), cursor.timestamp_delta + 1
+            largest = max(largest, _timestamp_of(header, cursor))
+            later = cursor.timestamp_delta + 1
 
     return largest if (yield from _walk(header, batch, note)) else header.largest_timestamp

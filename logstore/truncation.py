@@ -62,7 +62,8 @@ def _drop_batches(content: LogContent, offset: int, keeps_holes: bool) -> None:
     content.segments.drop_after(offset)
     truncated = content.segments.active
     ends_in_hole = truncate_segment(truncated, content.facts, offset, keeps_holes=keeps_holes)
-    end = content.end_offset = truncated.next_offset
+    end = truncated.next_offset
+    content.end_offset = end
     content.durability.lower(end)
     content.cleaned_to = min(content.cleaned_to, end)
     content.local_start = min(content.local_start, end)
@@ -92,17 +93,24 @@ def truncate_segment(segment: Segment, facts: LogFacts, offset: int, *, keeps_ho
     hole that lies below `offset`. Any other replica ends before the hole, since it may be told to truncate
     inside a batch, and no fetch could continue there.
     """
-    position, end, ends_in_hole = 0, segment.base_offset, False
+    position = 0
+    end = segment.base_offset
+    ends_in_hole = False
     last: list[tuple[int, BatchHeader]] = []
     for found in walk_here(segment, facts, start=offset - 1, headers_only=True):
         if found.position > position:  # the walk has begun within the segment
-            position, end = found.position, min(found.start, offset)
+            position = found.position
+            end = min(found.start, offset)
         if isinstance(found, Batch) and found.end <= offset:
             last.append((found.position, found.header))
-            position, end, ends_in_hole = found.end_position, found.end, False
+            position = found.end_position
+            end = found.end
+            ends_in_hole = False
         elif isinstance(found, Damage) and found.start < offset and (keeps_holes or found.end < offset):
             add_damage(segment.damage, found)
-            position, end, ends_in_hole = found.end_position, min(found.end, offset), True
+            position = found.end_position
+            end = min(found.end, offset)
+            ends_in_hole = True
         else:
             break
     segment.truncate(position, end, last)
@@ -111,7 +119,8 @@ def truncate_segment(segment: Segment, facts: LogFacts, offset: int, *, keeps_ho
 
 def _roll_behind_hole(content: LogContent) -> None:
     """Begin a segment at the log's end. Only its name can tell the next start where the hole ends."""
-    segments, end = content.segments, content.end_offset
+    segments = content.segments
+    end = content.end_offset
     segments.active.save_aborted()
     with contextlib.suppress(StorageFullError):  # the batches can replace these files
         content.durability.unsynced += segments.active.save()
@@ -126,7 +135,8 @@ def _truncating_files(
 ) -> Change:
     if has_new_active:  # a power loss must neither restore a dropped segment, nor drop a new one
         yield DirectoryNames(content.storage, content.directory)
-    file, entries = truncated.file, truncated.entries
+    file = truncated.file
+    entries = truncated.entries
     yield from content.changes.in_thread(
         entries.truncating(truncated.size, content.durability.recovery_point)
     )
@@ -151,7 +161,10 @@ def _drop_all(content: LogContent, offset: int, *, keeps_purges: bool) -> None:
         content.note_truncation(offset)
         content.manifest.remove(content.directory)
         _replace_segments(content, offset)
-        content.log_start = content.local_start = content.end_offset = content.cleaned_to = offset
+        content.log_start = offset
+        content.local_start = offset
+        content.end_offset = offset
+        content.cleaned_to = offset
         if content.purges.end and not keeps_purges:
             content.purges.store(0)
         content.epochs.truncate_end(0)
@@ -203,7 +216,8 @@ def begin_inside_batch(content: LogContent, base_offset: int) -> None:
     with content.all_or_failed():
         content.note_truncation(base_offset)
         _replace_segments(content, base_offset)
-        content.end_offset = content.cleaned_to = base_offset
+        content.end_offset = base_offset
+        content.cleaned_to = base_offset
 
 
 def taking_remote_head(
@@ -214,7 +228,9 @@ def taking_remote_head(
     The new segment comes last, since it makes the other files count. A full disk leaves the log empty, and
     `on_taken` is then not called.
     """
-    storage, directory, end = content.storage, content.directory, remote.end_offset
+    storage = content.storage
+    directory = content.directory
+    end = remote.end_offset
     epochs = EpochCache(remote.epochs)
     epochs.truncate_start(remote.start_offset)
     epochs.truncate_end(end)
@@ -240,7 +256,8 @@ def taking_remote_head(
 def _begin_behind(
     content: LogContent, remote: RemoteLog, producers: ProducerStates, epochs: EpochCache
 ) -> None:
-    start, end = remote.start_offset, remote.end_offset
+    start = remote.start_offset
+    end = remote.end_offset
     content.truncations += 1
     content.producers = producers
     content.epochs = epochs
@@ -248,7 +265,8 @@ def _begin_behind(
         content.manifest.remove(content.directory)
         content.mark_first(start, end)
         content.segments.reset(end, content.config, content.now_ms)
-        content.local_start = content.end_offset = end
+        content.local_start = end
+        content.end_offset = end
         content.durability.names_changed = True
     content.cleaned_to = min(remote.compacted_to, end)
     if remote.compacted_to:

@@ -77,7 +77,8 @@ class WriteChain(Iterator[Job]):
 
     def _fits(self, header: BatchHeader, now_ms: int) -> bool:
         """Whether no roll is due. The age of a segment is known only after its first batch is counted."""
-        segments, config = self._content.segments, self._content.config
+        segments = self._content.segments
+        config = self._content.config
         size = header.size + self._uncounted_bytes
         end = self.end_offset + header.last_offset_delta + 1
         timestamp = now_ms if config.message_timestamp_type == LOG_APPEND_TIME else header.max_timestamp

@@ -79,7 +79,8 @@ class MetadataDelta:
     @cached_property
     def brokers(self) -> Mapping[int, tuple[BrokerImage | None, BrokerImage | None]]:
         """Added, removed or changed brokers: id -> (old, new)."""
-        old, new = self.old.brokers, self.new.brokers
+        old = self.old.brokers
+        new = self.new.brokers
         return {each: (old.get(each), new.get(each)) for each in sorted(changed_keys(old, new))}
 
     @cached_property
@@ -141,7 +142,8 @@ class MetadataDelta:
                 continue
             old = was.partitions
             for index in replaced_numbers(was, topic):
-                previous, new = old[index], topic.partitions[index]
+                previous = old[index]
+                new = topic.partitions[index]
                 if previous != new:
                     yield PartitionDelta(topic.name, topic.topic_id, index, previous, new)
             for index, new in enumerate(topic.partitions[len(old) :], len(old)):
@@ -163,7 +165,9 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
     broker_resources = {
         ConfigResource(ConfigResourceType.BROKER, name) for name in (CLUSTER_DEFAULT, str(broker_id))
     }
-    stop, lead, follow = [], [], []
+    stop = []
+    lead = []
+    follow = []
     for change in delta.partitions:
         if change.new.leader == broker_id:
             lead.append(change)
@@ -204,7 +208,8 @@ def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
 
 
 def _rethrottled(delta: MetadataDelta, broker_id: int) -> Iterator[RunningMove]:
-    old, new = delta.old.autopilot, delta.new.autopilot
+    old = delta.old.autopilot
+    new = delta.new.autopilot
     if old is new:
         return
     unchanged = {*old.moves} & {*new.moves} if old.rate == new.rate else set()

@@ -210,16 +210,20 @@ class TopicsImage:
 
     def changed(self, deleted: Iterable[str], stored: Iterable[TopicImage]) -> TopicsImage:
         """The topics without those named in `deleted`, and then with each of `stored` added or replaced."""
-        by_name, names = MapWriter(self.by_name), MapWriter(self.by_id.names)
-        folded, index = MapWriter(self._by_folded_name), TopicIndexWriter(self._index)
+        by_name = MapWriter(self.by_name)
+        names = MapWriter(self.by_id.names)
+        folded = MapWriter(self._by_folded_name)
+        index = TopicIndexWriter(self._index)
         for name in deleted:
-            topic, key = by_name.result[name], folded_name(name)
+            topic = by_name.result[name]
+            key = folded_name(name)
             index.change(by_name.result.page_number(name), name, topic, None)
             by_name.remove(name)
             names.remove(topic.topic_id.int)
             folded.set_unless_empty(key, tuple(each for each in folded.result[key] if each != name))
         for topic in stored:
-            name, old = topic.name, by_name.get(topic.name)
+            name = topic.name
+            old = by_name.get(topic.name)
             index.change(by_name.set(name, topic), name, old, topic)
             if old is None:
                 names.set(topic.topic_id.int, name)
@@ -343,12 +347,14 @@ class ConfigsImage:
     def changed(self, values: Mapping[ConfigResource, Mapping[str, str]]) -> ConfigsImage:
         """The configs with all values of these resources replaced. A resource without values is removed."""
         image = ConfigsImage()
-        image.by_resource, image._names = self.by_resource, self._names
+        image.by_resource = self.by_resource
+        image._names = self._names
         image._store(values)
         return self if image.by_resource is self.by_resource else image
 
     def _store(self, values: Mapping[ConfigResource, Mapping[str, str]]) -> None:
-        by_resource, names = MapWriter(self.by_resource), IndexWriter(self._names)
+        by_resource = MapWriter(self.by_resource)
+        names = IndexWriter(self._names)
         for resource, new in values.items():
             if old := by_resource.get(resource):
                 for key in (None, *old):
@@ -361,7 +367,8 @@ class ConfigsImage:
             page_number = by_resource.set(resource, new)
             for key in (None, *new):
                 names.set((resource.type, key), page_number, resource.name, None)
-        self.by_resource, self._names = by_resource.result, names.result
+        self.by_resource = by_resource.result
+        self._names = names.result
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, ConfigsImage) and self.by_resource == other.by_resource

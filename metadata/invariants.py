@@ -29,7 +29,9 @@ def transition_violations(old: MetadataImage, new: MetadataImage) -> list[str]:
 
 
 def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iterator[str]:
-    replicas, isr, elr = set(partition.replicas), set(partition.isr), set(partition.elr)
+    replicas = set(partition.replicas)
+    isr = set(partition.isr)
+    elr = set(partition.elr)
     if not replicas or len(replicas) < len(partition.replicas):
         yield "the replica list is empty or has duplicates"
     if len(isr) < len(partition.isr) or len(elr) < len(partition.elr):

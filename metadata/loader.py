@@ -90,7 +90,8 @@ def _sharing(image: MetadataImage, known: MetadataImage) -> MetadataImage:
     """An equal image that reuses the unchanged topics and configs of `known`. Deltas skip shared parts."""
     if not known.topics:
         return image
-    old, new = known.topics, image.topics
+    old = known.topics
+    new = image.topics
     deleted = [topic.name for topic in old if topic.topic_id not in new.by_id]
     topics = old.changed(deleted, (topic for topic in new if old.get(topic.name) != topic))
     resources = changed_keys(known.configs.by_resource, image.configs.by_resource)

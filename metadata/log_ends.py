@@ -39,7 +39,8 @@ class LogEnd(NamedTuple):
 
     def shares(self, other: LogEnd, end_offset: int) -> bool:
         """Whether this log has the records of `other` below `end_offset`, as far as the epochs tell."""
-        ours, theirs = self._epoch_at(end_offset - 1), other._epoch_at(end_offset - 1)
+        ours = self._epoch_at(end_offset - 1)
+        theirs = other._epoch_at(end_offset - 1)
         return end_offset <= self.end_offset and (ours is None or theirs is None or ours == theirs)
 
     def _epoch_at(self, offset: int) -> int | None:

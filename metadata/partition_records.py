@@ -44,9 +44,8 @@ def partitions_record(added: Sequence[AddedPartitions]) -> PartitionsRecord:
         for partition in topic.partitions:
             state_index = by_identity.get(id(partition))
             if state_index is None:
-                state_index = by_identity[id(partition)] = state_indexes.setdefault(
-                    partition, len(state_indexes)
-                )
+                state_index = state_indexes.setdefault(partition, len(state_indexes))
+                by_identity[id(partition)] = state_index
             numbers.append(state_index)
     unclean_elrs = tuple(partition.unclean_elr for partition in state_indexes)
     offline = tuple(partition.offline for partition in state_indexes)
@@ -116,7 +115,8 @@ class SharedChanges:
         change = replace(change, topic_id=NO_TOPIC, partition_id=0)
         known = self._alike.get(change)
         if known is None:
-            known = self._alike[change] = SameChange(change)
+            known = SameChange(change)
+            self._alike[change] = known
         return known
 
     def records(self) -> list[MetadataRecord]:
@@ -127,12 +127,14 @@ class SharedChanges:
 def gathered(changes: Iterable[PartitionChangeRecord]) -> list[MetadataRecord]:
     """Merge `changes` into few records. Changes of the same partition keep their order."""
     records: list[MetadataRecord] = []
-    shared, seen = SharedChanges(), set[tuple[UUID, int]]()
+    shared = SharedChanges()
+    seen = set[tuple[UUID, int]]()
     for change in changes:
         partition = change.topic_id, change.partition_id
         if partition in seen:
             records += shared.records()
-            shared, seen = SharedChanges(), set()
+            shared = SharedChanges()
+            seen = set()
         seen.add(partition)
         shared.of(change).add(*partition)
     return records + shared.records()

@@ -79,7 +79,8 @@ def _cut_items(declared: Any, items: tuple[object, ...]) -> Steps[PieceTree]:
         count = _count_values(item)
         if short and filled + count > VALUES_PER_PIECE:
             entries.append(cbor2.dumps(to_wire(short, declared)))
-            short, filled = [], 0
+            short = []
+            filled = 0
             yield
         if count > VALUES_PER_PIECE:
             entries.append((yield from _cut(get_args(declared)[0], item)))

@@ -103,10 +103,13 @@ def changed_partition(
 
     A new leader epoch is at least `epoch_floor` (see `LeaderEpochFloorRecord`).
     """
-    leader, leader_epoch = partition.leader, partition.leader_epoch
+    leader = partition.leader
+    leader_epoch = partition.leader_epoch
     if change.leader is not None:
-        leader, leader_epoch = change.leader, max(leader_epoch + 1, epoch_floor)
-    elr, recovery = change.eligible_leader_replicas, change.leader_recovery_state
+        leader = change.leader
+        leader_epoch = max(leader_epoch + 1, epoch_floor)
+    elr = change.eligible_leader_replicas
+    recovery = change.leader_recovery_state
     return PartitionImage(  # without calls of `_or`, since a broker's death changes thousands of partitions
         replicas=partition.replicas if change.replicas is None else change.replicas,
         isr=partition.isr if change.isr is None else change.isr,
@@ -226,8 +229,10 @@ class _TopicsDraft:
         """A topic's partitions, to be changed in place."""
         partitions = self._partitions.get(topic_id.int)
         if partitions is None:
-            topic = self._changed[topic_id.int] = self.get(topic_id)
-            partitions = self._partitions[topic_id.int] = list(topic.partitions)
+            topic = self.get(topic_id)
+            self._changed[topic_id.int] = topic
+            partitions = list(topic.partitions)
+            self._partitions[topic_id.int] = partitions
         return partitions
 
     def finish(self) -> TopicsImage:
@@ -317,7 +322,8 @@ class _Draft:
             case MetadataIdRecord():
                 self._metadata_id = record.metadata_id
             case LeaderEpochFloorRecord():
-                self._epoch_floor, self._is_floor_for_mirror = record.leader_epoch, record.is_for_mirror
+                self._epoch_floor = record.leader_epoch
+                self._is_floor_for_mirror = record.is_for_mirror
             case ControllerMarkRecord():
                 self._mark_controller(record)
             case MirrorRecord() | RemoveMirrorRecord() | MirroredTopicRecord():
@@ -478,7 +484,8 @@ class _Draft:
         self._topics.put(replace(topic, origin=_or(record.origin, topic.origin), placed=placed))
 
     def _remove_topic(self, record: RemoveTopicRecord) -> None:
-        partitions, topic = self._topics.partitions(record.topic_id), self._topics.remove(record.topic_id)
+        partitions = self._topics.partitions(record.topic_id)
+        topic = self._topics.remove(record.topic_id)
         if self._last_cleanings.result:
             for index in range(len(partitions)):
                 self._last_cleanings.remove((topic.topic_id.bytes, index))
@@ -508,7 +515,8 @@ class _Draft:
 
     def _add_partitions(self, record: PartitionsRecord) -> None:
         """Add partitions. Partitions in the same state share one image, so thousands are cheap."""
-        unclean, offline = record.unclean_elrs or repeat(()), record.offline_replicas or repeat(())
+        unclean = record.unclean_elrs or repeat(())
+        offline = record.offline_replicas or repeat(())
         states = list(map(_new_partition, record.states, unclean, offline, strict=False))
         begin = 0
         for topic_id, first, count in zip(record.topics, record.firsts, record.counts, strict=True):
@@ -529,7 +537,8 @@ class _Draft:
                 old = partitions[number]
                 known = changed.get(id(old))
                 if known is None:  # the entry keeps `old` alive, so its id is not reused
-                    known = changed[id(old)] = old, changed_partition(old, record, self._epoch_floor)
+                    known = old, changed_partition(old, record, self._epoch_floor)
+                    changed[id(old)] = known
                 partitions[number] = known[1]
             begin += count
 
@@ -545,7 +554,8 @@ class _Draft:
         resource = ConfigResource(record.resource_type, record.resource_name)
         values = self._configs.get(resource)
         if values is None:
-            values = self._configs[resource] = dict(self._image.configs.of(resource))
+            values = dict(self._image.configs.of(resource))
+            self._configs[resource] = values
         if record.value is None:
             values.pop(record.name, None)
         else:

@@ -154,7 +154,8 @@ def _codec_of(cls: Any) -> _Codec:
 @cache
 def _codec(tp: Any) -> _Codec:
     """The codec of a declared type, built once. Raises TypeError for a type that has none (a bug)."""
-    origin, args = get_origin(tp), get_args(tp)
+    origin = get_origin(tp)
+    args = get_args(tp)
     if tp in (int, str, bytes, bool):
         return _Codec(_same, _exactly(tp))
     if tp is float:

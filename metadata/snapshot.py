@@ -187,6 +187,7 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
         size += len(topic.partitions)
         if size >= PARTITIONS_PER_RECORD:
             yield partitions_record(added)
-            added, size = [], 0
+            added = []
+            size = 0
     if added:
         yield partitions_record(added)

@@ -141,7 +141,8 @@ class TopicIndexWriter:
 
     def change(self, page_number: int, name: str, old: TopicImage | None, new: TopicImage | None) -> None:
         """Note that a topic was created, changed or deleted. `page_number` is that of its name."""
-        before, after = () if old is None else old.partitions, () if new is None else new.partitions
+        before = () if old is None else old.partitions
+        after = () if new is None else new.partitions
         if old is not None and new is not None:
             replaced: defaultdict[tuple[int, int], list[int]] = defaultdict(list)
             for number in replaced_numbers(old, new):
@@ -156,7 +157,8 @@ class TopicIndexWriter:
                 self._count(numbers, before[numbers[0]], -len(numbers), self._removed)
         if self._added or self._removed:
             self._list_numbers(page_number, name)
-        had, has = _topic_traits(old), _topic_traits(new)
+        had = _topic_traits(old)
+        has = _topic_traits(new)
         if had != has:
             for trait in had:
                 self._numbers.remove(trait, page_number, name)
@@ -171,7 +173,8 @@ class TopicIndexWriter:
             return
         self._count_state(old, -step)
         self._count_state(new, step)
-        had, has = _traits(old), _traits(new)
+        had = _traits(old)
+        has = _traits(new)
         if had != has:
             for trait in had:
                 self._removed[trait] += numbers

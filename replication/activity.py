@@ -34,11 +34,13 @@ class PartitionActivity[P]:
 
     def note_append(self, partition: P) -> None:
         """Mark the partition as in use. The call is only needed while it `is_idle`."""
-        self.is_idle, self.used_until = False, inf
+        self.is_idle = False
+        self.used_until = inf
         self._awake[partition] = None
 
     def note_idle_check(self, partition: P, now: float) -> None:
         """End the partition's periodic checks."""
         self._awake.pop(partition, None)
         if not self.is_idle:
-            self.is_idle, self.used_until = True, now
+            self.is_idle = True
+            self.used_until = now

@@ -101,7 +101,8 @@ class CommittedReader:
         return guarded(self._search(timestamp, up_to), self.check_role)
 
     def _search(self, timestamp: int | None, up_to: int) -> TimeSearch:
-        replica, log = self._replica, self._replica.log
+        replica = self._replica
+        log = self._replica.log
         if not log.has_remote_head:
             if timestamp is None:
                 found = yield from log.max_timestamp(up_to)
@@ -172,5 +173,6 @@ class CommittedReader:
         return read_header(found.file.read_at(found.position, BATCH_OVERHEAD)) if found.size else None
 
     def _source(self, offset: int) -> Log | RemoteReader:
-        replica, log = self._replica, self._replica.log
+        replica = self._replica
+        log = self._replica.log
         return replica.outbox.remote_reader(log, replica.key) if is_remote(log, offset) else log

@@ -57,7 +57,8 @@ class DueChanges:
         """The replica's pending change, for the caller to amend."""
         change = self.by_key.get(key)
         if change is None or change is _ONLY_CONFIGS:
-            change = self.by_key[key] = DueChange(configs=change is not None)
+            change = DueChange(configs=change is not None)
+            self.by_key[key] = change
         self._order[urgency].append(key)
         return change
 

@@ -180,5 +180,6 @@ def _has_small_tail(log: Log, offset: int) -> bool:
         found = log.read(offset, room, up_to=log.end_offset, at_least_one=False)
         if not found.size:
             return False
-        offset, room = found.next_offset, room - found.size
+        offset = found.next_offset
+        room = room - found.size
     return True

@@ -147,7 +147,8 @@ class LeaderRole:
         # Cached, because the ISR rarely changes and every append and fetch reads these two values.
         self._isr = isr
         self.in_sync = len(isr.committed.members)
-        self.is_isr_settled = self.is_proposal_sent = False
+        self.is_isr_settled = False
+        self.is_proposal_sent = False
         self.maximal = isr.maximal
         for broker in isr.committed.members.intersection(self.followers):
             self.followers[broker].is_kept_out = False

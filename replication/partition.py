@@ -73,7 +73,9 @@ class LocalReplica:
         *,
         high_watermark: int = 0,
     ) -> None:
-        self.topic, self.key, self.log = topic, key, log
+        self.topic = topic
+        self.key = key
+        self.log = log
         log.integrity.expect_repairs()
         self.needs_comparison = log.end_offset > 0
         """Whether the log of an earlier process has yet to match a leader's (see `reused_epochs`)."""
@@ -83,8 +85,10 @@ class LocalReplica:
         """The leader's log start, once this follower has reached the high watermark of the current leader."""
         self.health: int = ReplicaHealth.INTACT
         """The log's health, as far as the cluster's feature level lets other nodes learn of it."""
-        self.local_id, self.outbox = local_id, outbox
-        self.settings = self._configured = settings
+        self.local_id = local_id
+        self.outbox = outbox
+        self.settings = settings
+        self._configured = settings
         self._is_new_copy = False
         """Whether a reassignment adds this replica, which is not in sync yet."""
         self._follows_unclean_election = False
@@ -272,7 +276,9 @@ class LocalReplica:
                 hold.began_to_lead(self, role)
             self._set_role(role)
             self.notify_watchers()
-        role.eligible, role.offline, role.adding = image.elr, image.offline, image.adding
+        role.eligible = image.elr
+        role.offline = image.offline
+        role.adding = image.adding
         role.assign(tuple(image.replicas), now)
         self._advance_high_watermark(role, now)
 
@@ -899,7 +905,8 @@ class LocalReplica:
     def _after_truncation(self) -> None:
         # Truncation removes whole batches, so the log may end below the requested offset.
         self._set_high_watermark(min(self.high_watermark, self.log.end_offset))
-        self.confirmed_start = self._range_set_aside = None
+        self.confirmed_start = None
+        self._range_set_aside = None
         if not self.log.integrity.damaged:
             self.health = ReplicaHealth.INTACT
         self.outbox.on_truncated(self)

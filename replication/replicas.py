@@ -296,7 +296,8 @@ class Replicas:
         changed.
         """
         self._now = now
-        old, self._image = self._image, image
+        old = self._image
+        self._image = image
         delta = MetadataDelta(old, image)
         changes = changes_for(delta, self.local_id)
         for gone in (*changes.delete, *changes.stop):
@@ -331,7 +332,8 @@ class Replicas:
                     NO_LEADER,
                 )
                 due = self._due.want(key, self._urgency(known, must_fetch=must_fetch))
-                due.image, due.gone = change.new, False
+                due.image = change.new
+                due.gone = False
         for key in keys_unlike(image.last_cleanings, old.last_cleanings):
             if key in self._by_key and old.last_cleanings.get(key) != image.last_cleanings[key]:
                 self._note_last_cleaning(self._by_key[key])
@@ -471,7 +473,8 @@ class Replicas:
             high_watermark=high_watermark,
         )
         self._by_key[key] = partition
-        self._by_ref[key] = self._by_ref[opened.topic, opened.partition] = partition
+        self._by_ref[key] = partition
+        self._by_ref[opened.topic, opened.partition] = partition
         wanted = self._unopened.pop(key, None)
         if wanted is None:
             self._remove(partition)
@@ -501,7 +504,8 @@ class Replicas:
 
     def _change(self, key: TopicIdPartition) -> None:
         """Apply a replica's pending change."""
-        due, partition = self._due.take(key), self._by_key.get(key)
+        due = self._due.take(key)
+        partition = self._by_key.get(key)
         if due is None or partition is None:
             return
         if due.offline:
@@ -522,7 +526,8 @@ class Replicas:
             self._give_role(partition, due.image, self._now)
 
     def _notify_fetchers(self) -> None:
-        changed, self._fetchers_changed = self._fetchers_changed, {}
+        changed = self._fetchers_changed
+        self._fetchers_changed = {}
         for leader_id in changed:
             self._on_fetcher(self.fetchers[leader_id])
 

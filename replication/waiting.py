@@ -55,7 +55,8 @@ class ProducePurgatory[P]:
 
     def fail(self, partition: P, error: ErrorCode) -> None:
         """Fail all requests with `error`."""
-        waits, self._waits = self._waits, deque()
+        waits = self._waits
+        self._waits = deque()
         for wait in waits:
             wait.waiter.acknowledged(partition, error)
 

@@ -41,7 +41,8 @@ class StallingDisk(LocalStorage):
 
     def __init__(self, clock: ShiftedClock) -> None:
         self.clock = clock
-        self._loop, self._loop_thread = asyncio.get_running_loop(), threading.current_thread()
+        self._loop = asyncio.get_running_loop()
+        self._loop_thread = threading.current_thread()
         self.stall = 0.0
         self.next_check: Callable[[], float] = lambda: 0.0
         """The time at which the broker's next check of its disks is due."""
@@ -126,7 +127,8 @@ class OwnNodes:
             settings["listeners"] = f"PLAINTEXT://{HOST}:{plan.kafka_port}"
         config = build_config(from_assignments([f"{key}={value}" for key, value in settings.items()]))
         clock = ShiftedClock(self._wall_ahead_ms)
-        disk = self.disks[plan.node_id] = StallingDisk(clock)
+        disk = StallingDisk(clock)
+        self.disks[plan.node_id] = disk
         ready: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         node = Node(config, ready.set_result, clock, disk)
         disk.next_check = lambda: node._roles[1].loop_watch._due

@@ -5,7 +5,8 @@ from __future__ import annotations
 import ctypes
 import os
 
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 
 
 def pidfd_open(pid: int) -> int:

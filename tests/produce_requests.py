@@ -56,7 +56,12 @@ class RecordingConnection:
     def pause(self, _reason: object = None) -> None:
         """No more requests follow."""
 
-    keep_frame = lend_frame = keep_lent_frame = begin_write = resume = end_hold = pause
+    keep_frame = pause
+    lend_frame = pause
+    keep_lent_frame = pause
+    begin_write = pause
+    resume = pause
+    end_hold = pause
 
     def send(self, response: Sequence[bytes]) -> None:
         self._frame.set_result(b"".join(response))

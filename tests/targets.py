@@ -132,7 +132,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
     return result
 
 
-pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call
+pytest_runtest_setup = pytest_runtest_call
+pytest_runtest_teardown = pytest_runtest_call
 
 
 @pytest.hookimpl(wrapper=True)

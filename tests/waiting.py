@@ -32,7 +32,8 @@ async def until[T](
     """Wait without blocking the event loop. `look` may return an awaitable."""
     __tracebackhide__ = True
     now = asyncio.get_running_loop().time
-    began, seen = now(), "nothing, since the first call did not return"
+    began = now()
+    seen = "nothing, since the first call did not return"
     try:
         async with asyncio.timeout(PATIENCE) as deadline:
             while True:

@@ -40,9 +40,11 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 def _timed(name: str, arguments: str, rounds: int, cache: Path) -> Figure:
     """Time a command. A first, discarded run compiles the modules into `cache`, like an installation."""
     environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(cache)}
-    elapsed, used = [], []
+    elapsed = []
+    used = []
     for _ in range(rounds + 1):
-        started, before = time.perf_counter(), _cpu_of_children()
+        started = time.perf_counter()
+        before = _cpu_of_children()
         subprocess.run([sys.executable, *arguments.split()], env=environment, capture_output=True, check=True)
         elapsed.append(time.perf_counter() - started)
         used.append(_cpu_of_children() - before)

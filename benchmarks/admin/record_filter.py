@@ -46,7 +46,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     if not (shutil.which("kcat") and shutil.which("jq")):
         bench.say("skipped: install kcat and jq")
         return []
-    count, figures = bench.rounds(1_000_000, 100_000), []
+    count = bench.rounds(1_000_000, 100_000)
+    figures = []
     async with bench.cluster(1, 1) as cluster, Target(cluster.plan.bootstrap, timeout=120) as target:
         await create_topic(target, TOPIC, partitions=6)
         await produce_records(target, TOPIC, _orders(count))
@@ -76,11 +77,13 @@ def _orders(count: int) -> Iterator[RecordDraft]:
 
 
 def _run(command: str) -> _Run:
-    before, began = resource.getrusage(resource.RUSAGE_CHILDREN), time.perf_counter()
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    began = time.perf_counter()
     with subprocess.Popen(command, shell=True, stdout=subprocess.PIPE, bufsize=1 << 16) as process:
         lines = list(map(hash, process.stdout))
     if process.returncode:
         raise ClientFailedError(f"status {process.returncode} of {command}")
-    seconds, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
+    seconds = time.perf_counter() - began
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
     cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     return _Run(seconds, cpu, sorted(lines))

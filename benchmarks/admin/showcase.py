@@ -52,7 +52,8 @@ TOPICS = (
 
 def shop_record(topic: str, number: int, chance: random.Random) -> tuple[str, dict[str, object]]:
     """The key and the value of a topic's record."""
-    order, cents = f"A-{10_000 + number}", chance.randrange(450, 24_000, 5)
+    order = f"A-{10_000 + number}"
+    cents = chance.randrange(450, 24_000, 5)
     customer, product, city = (chance.choice(each) for each in (CUSTOMERS, PRODUCTS, CITIES))
     match topic:
         case "orders" | "orders.dead-letters":

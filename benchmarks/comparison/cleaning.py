@@ -67,7 +67,8 @@ def _await_cleaning(consumer: Consumer, topic: str) -> None:
 @contextlib.contextmanager
 def cleaning(side: Side) -> Iterator[Turn]:
     """Each turn fills a new topic, and then switches its compaction on."""
-    admin, keys = AdminClient(dict(side.client)), side.scaled(KEYS)
+    admin = AdminClient(dict(side.client))
+    keys = side.scaled(KEYS)
     compact = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
 
     def turn() -> Outcome:

@@ -30,7 +30,8 @@ def _one_by_one(side: Side, operation: Callable[[], None], count: int, noun: str
 @contextlib.contextmanager
 def offset_commits(side: Side) -> Iterator[Turn]:
     """Commits of a new offset for each of ten partitions."""
-    topic, offsets = side.new_topic(OFFSETS), itertools.count()
+    topic = side.new_topic(OFFSETS)
+    offsets = itertools.count()
 
     def commit() -> None:
         positions = [TopicPartition(topic, index, next(offsets)) for index in range(OFFSETS)]

@@ -36,16 +36,19 @@ def _producing(
 ) -> Iterator[Turn]:
     """The client's queue is short, because the time in that queue counts as a record's wait."""
     producer = Producer({**side.client, "acks": "all", "queue.buffering.max.messages": 20_000, **settings})
-    chance, numbers = random.Random(0), itertools.count()
+    chance = random.Random(0)
+    numbers = itertools.count()
     values = [chance.randbytes(size // 2).ljust(size) for _ in range(1000)]  # half of a value compresses
-    count, sent = side.scaled(records), 0
+    count = side.scaled(records)
+    sent = 0
     waits: list[float] = []
 
     def timed(_error: KafkaError | None, message: Message) -> None:
         waits.append(message.latency() or 0.0)
 
     def send(number: int) -> None:
-        key, value = b"key-%d" % number if has_keys else None, values[number % len(values)]
+        key = b"key-%d" % number if has_keys else None
+        value = values[number % len(values)]
         while True:
             try:
                 if number % TIMED_EVERY:
@@ -99,7 +102,8 @@ def bulk_produce(side: Side) -> contextlib.AbstractContextManager[Turn]:
 @contextlib.contextmanager
 def bulk_consume(side: Side) -> Iterator[Turn]:
     """A cached backlog of such values. A wait is the time for the next READ_AT_ONCE records."""
-    topic, count = side.new_topic(), side.scaled(BULK_RECORDS)
+    topic = side.new_topic()
+    count = side.scaled(BULK_RECORDS)
     with _producing(side, topic, BULK_RECORDS, BULK_SIZE, {}) as fill:
         fill()
     time.sleep(BACKLOG_AGE)

@@ -33,7 +33,8 @@ class _Connection:
     """One producer's connection to one node."""
 
     def __init__(self, wire: Wire, request: bytes) -> None:
-        self.wire, self._request = wire, request
+        self.wire = wire
+        self._request = request
         self.sent_at: deque[float] = deque()
         self.unsent = 0
 

@@ -91,7 +91,8 @@ def send_during(bulk: Future[float], send: Send) -> list[float]:
 @contextlib.contextmanager
 def beside_bulk(side: Side) -> Iterator[Turn]:
     """Single records, while another producer writes to another topic at full speed."""
-    topic, load = side.new_topic(BULK_PARTITIONS), Load(side.scaled(3000), BULK_VALUE)
+    topic = side.new_topic(BULK_PARTITIONS)
+    load = Load(side.scaled(3000), BULK_VALUE)
 
     def turn() -> Outcome:
         os.sync()  # no turn pays for the write-back of the turn before

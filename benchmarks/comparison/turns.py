@@ -91,7 +91,8 @@ def in_turns(bench: Bench, load: Workload, pair: Sequence[Rival], other: str) ->
             warm_up(bench, lambda: their_turn().cpu, load.shortest_warm_up)
         else:
             their_turn()
-        own, theirs = [], []
+        own = []
+        theirs = []
         for _ in range(bench.rounds(ROUNDS, 1)):
             pair[1].settle()
             own.append(own_turn())

@@ -30,13 +30,16 @@ def has_stopped_falling(costs: Sequence[float]) -> bool:
 def _is_level(costs: Sequence[float]) -> bool:
     """A disturbed turn can hide a fall of the mean, but not a fall of the lowest cost."""
     third = len(costs) // 3
-    earlier, latest, share = costs[-2 * third : -third], costs[-third:], 1 - NEGLIGIBLE_FALL
+    earlier = costs[-2 * third : -third]
+    latest = costs[-third:]
+    share = 1 - NEGLIGIBLE_FALL
     return sum(latest) >= share * sum(earlier) and min(latest) >= share * min(earlier)
 
 
 def warm_up(bench: Bench, cost_of_turn: Callable[[], float], shortest: float = SHORTEST) -> None:
     """Repeat a turn that returns its CPU per operation; only once with `--quick`. Raises TimeoutError."""
-    began, costs = time.monotonic(), [cost_of_turn()]
+    began = time.monotonic()
+    costs = [cost_of_turn()]
     if bench.quick:
         return
     while (seconds := time.monotonic() - began) < shortest or not has_stopped_falling(costs):

@@ -19,10 +19,12 @@ def long_request(key: ApiKey, path: str, count: int, version: int | None = None,
     """
     version = APIS[key].max_version if version is None else version
     layout = layout_of(request_class(key), version, APIS[key].is_flexible(version))
-    (request,) = items = _structs(layout, 1, fields)
+    items = _structs(layout, 1, fields)
+    (request,) = items
     names = path.split(".")
     for depth, name in enumerate(names, 1):
-        array, parent = layout.fields[name], items[0]
+        array = layout.fields[name]
+        parent = items[0]
         assert isinstance(array, Array), f"{name} is not an array"
         size = count if depth == len(names) else 1
         if isinstance(array.item, Nested):

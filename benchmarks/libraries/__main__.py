@@ -24,7 +24,8 @@ async def cost_of(
 ) -> Cost:
     """The mean cost of a record; for `echo`, the median."""
     if work.endswith("echo"):
-        costs, watch = [], Stopwatch()
+        costs = []
+        watch = Stopwatch()
         async for _ in getattr(library, work)(servers, topic, values):
             costs.append(watch.read())
             watch = Stopwatch()

@@ -22,7 +22,8 @@ class Stopwatch:
     """Measures wall and CPU time since its creation."""
 
     def __init__(self) -> None:
-        self._wall, self._cpu = time.perf_counter(), time.process_time()
+        self._wall = time.perf_counter()
+        self._cpu = time.process_time()
 
     def read(self) -> Cost:
         """The time so far."""

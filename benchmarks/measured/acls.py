@@ -37,7 +37,8 @@ Turn = Callable[[], float]
 
 def rules() -> list[Acl]:
     """The producer's grant by prefix, among literal, prefixed and denying rules of 100 other users."""
-    write, allow = AclOperation.WRITE, Permission.ALLOW
+    write = AclOperation.WRITE
+    allow = Permission.ALLOW
     own = Acl(ResourceType.TOPIC, TOPIC[:2], PatternType.PREFIXED, "User:ANONYMOUS", "*", write, allow)
     others = (
         Acl(
@@ -97,8 +98,10 @@ def take_turns(plain: Turn, guarded: Turn, count: int) -> list[tuple[float, floa
 
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Measure several pairs of brokers."""
-    pairs, rounds = bench.rounds(15, 3), bench.rounds(60, 20)
-    added, costs = [], []
+    pairs = bench.rounds(15, 3)
+    rounds = bench.rounds(60, 20)
+    added = []
+    costs = []
     for number in range(pairs):
         async with broker(bench, {}) as plain, broker(bench, WITH_AUTHORIZER) as guarded:
             seconds = await asyncio.to_thread(take_turns, plain, guarded, rounds)

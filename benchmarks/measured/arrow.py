@@ -69,7 +69,8 @@ async def _compare(
 ) -> tuple[list[float], list[float]]:
     """The seconds of each round of `to_arrow`, and of the way through records."""
     schema = (await topic.to_arrow()).schema  # also warms the broker
-    direct, by_records = [], []
+    direct = []
+    by_records = []
     for _ in range(bench.rounds(3, 1)):
         table, seconds = await _timed(topic.to_arrow)
         direct.append(seconds)

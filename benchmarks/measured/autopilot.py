@@ -80,7 +80,8 @@ async def _grow(bench: Bench) -> Sequence[Figure]:
 
 
 def _node(directory: Path, number: int) -> tuple[ManagedProcess, str]:
-    port, name = reserve_port(), f"node-{number}"
+    port = reserve_port()
+    name = f"node-{number}"
     entry = ["--init"] if number == 1 else ["--join", str(directory / "node-1" / "join-token")]
     arguments = [sys.executable, "-P", "-m", "kraft", "run", *entry, "--log-dirs", str(directory / name)]
     arguments += ["--host", HOST, "--port", str(port), "--node-listener", f"{HOST}:{reserve_port()}"]
@@ -114,7 +115,8 @@ async def _latencies(bench: Bench, target: Target, send: Callable[[float, int], 
     during = await asyncio.to_thread(send, seconds, loads.SINGLE_RATE)
     await _until(target, lambda now: not now.running and not now.planned)
     note = f"{to_copy / 1e6:.0f} MB to a fourth node; at rest after {time.perf_counter() - began:.0f} s"
-    calm, moving = percentile(before, 0.99) * 1000, percentile(during, 0.99) * 1000
+    calm = percentile(before, 0.99) * 1000
+    moving = percentile(during, 0.99) * 1000
     return [
         Figure("acknowledgement before the moves, p99", calm, "ms"),
         Figure("acknowledgement during the moves, p99", moving, "ms", note=note),

@@ -85,7 +85,8 @@ def _bulk(bench: Bench, *pair: LocalCluster) -> Figure:
         clients.create_topic(cluster.plan.bootstrap, "bulk", PARTITIONS, 3)
     for _ in range(bench.rounds(3, 1)):
         for title, cluster, costs in zip(("backup", WITHOUT), pair, results, strict=True):
-            plan, size = cluster.plan, 3 * BULK.records * BULK.size
+            plan = cluster.plan
+            size = 3 * BULK.records * BULK.size
             with (
                 warm_pages(plan.directory, plan.directory, size),
                 bench.metered(f"bulk {title}", node_pids(cluster)) as measured,
@@ -110,7 +111,8 @@ def _request_counts(cluster: LocalCluster) -> list[float]:
 
 def _requests(cluster: LocalCluster) -> list[Figure]:
     """The busiest broker's requests in a minute with traffic, and then in an idle interval."""
-    bootstrap, load = cluster.plan.bootstrap, Load(QUIET_PARTITIONS, 100)
+    bootstrap = cluster.plan.bootstrap
+    load = Load(QUIET_PARTITIONS, 100)
     clients.create_topic(bootstrap, "quiet", QUIET_PARTITIONS, 3)
 
     def settled_counts() -> list[float]:
@@ -118,7 +120,8 @@ def _requests(cluster: LocalCluster) -> list[Figure]:
         time.sleep(INTERVAL / 10)  # the other brokers read the catalog
         return _request_counts(cluster)
 
-    before, end = settled_counts(), time.monotonic() + 60
+    before = settled_counts()
+    end = time.monotonic() + 60
     while time.monotonic() < end:
         clients.produce(bootstrap, "quiet", load, QUIET_PARTITIONS, enable_idempotence=True)
         time.sleep(max(0, min(INTERVAL / 3, end - time.monotonic())))

@@ -117,7 +117,8 @@ async def _failover(rival: Rival) -> float:
         quorum = await client.call_any(ApiKey.DESCRIBE_QUORUM, DescribeQuorumRequest([asked]))
     controller = quorum.topics[0].partitions[0].leader_id
     replicas = sorted(rival.processes, key=lambda node_id: node_id == controller)
-    admin, topic = AdminClient(clients.quiet(rival.bootstrap)), "failover"
+    admin = AdminClient(clients.quiet(rival.bootstrap))
+    topic = "failover"
     new = NewTopic(topic, 1, replica_assignment=[replicas], config={"min.insync.replicas": "2"})
     await asyncio.to_thread(admin.create_topics([new])[topic].result, clients.TIMEOUT)
     with Traffic(rival.bootstrap, topic, {}) as traffic:

@@ -37,8 +37,10 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         raise Unavailable("the kernel does not tell its limit of dirty pages")
     size = min(each.throttle for each in limits) * (0.1 if bench.quick else OVER_THROTTLE)
     load = Load(round(size / BULK_VALUE), BULK_VALUE)
-    own, theirs = await _product(bench, None, load), await _product(bench, jars, load)
-    title, kafka = f"beside {load.gigabytes:.1f} GB of bulk", f"Apache Kafka {apache_kafka.version(jars)}"
+    own = await _product(bench, None, load)
+    theirs = await _product(bench, jars, load)
+    title = f"beside {load.gigabytes:.1f} GB of bulk"
+    kafka = f"Apache Kafka {apache_kafka.version(jars)}"
     return [
         compared(f"{title}: {name}", unit, [value], kafka, [theirs[name, unit]])
         for (name, unit), value in own.items()

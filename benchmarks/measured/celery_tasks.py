@@ -32,7 +32,8 @@ DEEP_BACKLOG = 100_000
 PATIENCE = 60.0
 _WORKER = ("-m", "celery", "-A", "benchmarks.celery_app", "--quiet", "worker", "--pool=prefork")
 _OPTIONS = ("--concurrency=2", "--without-gossip", "--without-mingle", "--loglevel=error")
-_PREFETCHING, _NOT_PREFETCHING = "with the default prefetch", "with `worker_disable_prefetch`"
+_PREFETCHING = "with the default prefetch"
+_NOT_PREFETCHING = "with `worker_disable_prefetch`"
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -41,7 +42,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         bench.say("skipped: redis-server is not installed")
         return []
     async with bench.cluster(1, 1) as cluster:
-        url, pids = f"kraft://{cluster.plan.bootstrap}", node_pids(cluster)
+        url = f"kraft://{cluster.plan.bootstrap}"
+        pids = node_pids(cluster)
         own, redis = await asyncio.to_thread(_rounds, bench, url, pids)
 
     def figure(name: str, key: str, unit: str) -> Figure:
@@ -71,7 +73,8 @@ def _depth(bench: Bench) -> int:
 
 def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, list[float]]]:
     with contextlib.ExitStack() as stack:
-        directory, port = stack.enter_context(bench.directory()), reserve_port()
+        directory = stack.enter_context(bench.directory())
+        port = reserve_port()
         settings = ("--bind", "127.0.0.1", "--port", str(port), "--dir", str(directory), "--save", "")
         logging = ("--logfile", str(directory / "redis.log"))
         redis = stack.enter_context(_running(["redis-server", *settings, *logging, "--appendonly", "yes"]))
@@ -94,10 +97,8 @@ def _rounds(bench: Bench, url: str, pids: Mapping[str, int]) -> list[dict[str, l
 @contextlib.contextmanager
 def _running(command: Sequence[str], **environment: str) -> Iterator[subprocess.Popen[str]]:
     """A program in its own session, as the nodes are: Linux divides the cores among sessions."""
-    pipe, variables = (
-        subprocess.PIPE,
-        {**os.environ, "PYTHONWARNINGS": "ignore:You're running the worker", **environment},
-    )
+    pipe = subprocess.PIPE
+    variables = {**os.environ, "PYTHONWARNINGS": "ignore:You're running the worker", **environment}
     with subprocess.Popen(
         ["setpriv", "--pdeathsig=KILL", *command] if shutil.which("setpriv") else command,
         cwd=ROOT,
@@ -120,7 +121,9 @@ class _Side:
     def __init__(self, stack: contextlib.ExitStack, url: str, broker_pid: int, count: Path) -> None:
         self.results: dict[str, list[float]] = defaultdict(list)
         count.touch()
-        self._count, self._sent, self._name = count, 0, url.partition(":")[0]
+        self._count = count
+        self._sent = 0
+        self._name = url.partition(":")[0]
         results = url if self._name == "redis" else "rpc://"
         variables = {"BENCHMARK_BROKER": url, "BENCHMARK_RESULTS": results, "BENCHMARK_COUNT": str(count)}
         self._variables = variables

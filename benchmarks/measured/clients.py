@@ -139,7 +139,8 @@ def _rates(load: Load, work: str, all_costs: Costs) -> Figure:
     beside = tuple(
         Other(library, median(rates[library]), spread=spread_of(rates[library])) for library in OTHERS
     )
-    name, own = f"{WORKS[work]} {load.name}", rates["kraft"]
+    name = f"{WORKS[work]} {load.name}"
+    own = rates["kraft"]
     note = f"{1 / _median(costs['kraft']).wall:,.0f} records/s by the clock"
     return Figure(name, median(own), "records/CPU-s", note=note, beside=beside, spread=spread_of(own))
 

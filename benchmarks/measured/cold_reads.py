@@ -39,7 +39,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         kafka = f"Apache Kafka {apache_kafka.version(jars)}"
         rows = (("p50", "ms"), ("p99", "ms"), ("the reader", "MB/s"))
         for (name, unit), value, beside in zip(rows, ours, other, strict=True):
-            title, others = f"single records beside a cold reader: {name}", (Other(kafka, beside),)
+            title = f"single records beside a cold reader: {name}"
+            others = (Other(kafka, beside),)
             figures.append(Figure(title, value, unit, beside=others))
     with bench.attempt("slow disk"), bench.directory() as directory:
         figures += await asyncio.to_thread(_on_slow_disk, directory)

@@ -58,7 +58,8 @@ def _turns(rival: Rival) -> Iterator[Callable[[], float]]:
     found = AdminClient(clients.quiet(rival.bootstrap)).list_topics(TOPIC, timeout=clients.TIMEOUT)
     leader = found.brokers[found.topics[TOPIC].partitions[0].leader]
     with Wire(leader.host, leader.port) as wire:
-        response_size, sent = size_of_response(wire), 2
+        response_size = size_of_response(wire)
+        sent = 2
 
         def turn() -> float:
             nonlocal sent

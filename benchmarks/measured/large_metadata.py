@@ -55,7 +55,9 @@ class Cores:
     """A controller that commits at once, and a broker that follows it."""
 
     def __init__(self) -> None:
-        self.image, self.now, self._random = EMPTY_IMAGE, 100.0, random.Random(1)
+        self.image = EMPTY_IMAGE
+        self.now = 100.0
+        self._random = random.Random(1)
         self.take_over()
         for broker_id in range(1, BROKERS + 1):
             self.register(broker_id)
@@ -69,9 +71,12 @@ class Cores:
         return self._carry_out(self._controller.decide(self.image, command, self.now, 0))
 
     def _carry_out(self, deciding: Deciding) -> Cost:
-        followed, steps, commits = self.image, [], []
+        followed = self.image
+        steps = []
+        commits = []
         while deciding.reply is None:
-            began, before = time.thread_time(), self.image
+            began = time.thread_time()
+            before = self.image
             if records := deciding.step(before):
                 commits.append([encode_record(each) for each in records])
                 self.image = replay(before, records, before.next_offset)
@@ -80,13 +85,16 @@ class Cores:
             steps.append(time.thread_time() - began)
         began = time.thread_time()
         for commit in commits:
-            old, followed = followed, replay(followed, [*map(decode_record, commit)], followed.next_offset)
+            old = followed
+            followed = replay(followed, [*map(decode_record, commit)], followed.next_offset)
             changes_for(MetadataDelta(old, followed), FOLLOWER)
         return Cost(max(steps), time.thread_time() - began)
 
     def register(self, broker_id: int) -> Cost:
-        host, incarnation = f"host{broker_id}", UUID(int=self._random.getrandbits(128))
-        endpoints, peer = (Endpoint("PLAINTEXT", host, 9092),), PeerEndpoint(host, 9093)
+        host = f"host{broker_id}"
+        incarnation = UUID(int=self._random.getrandbits(128))
+        endpoints = (Endpoint("PLAINTEXT", host, 9092),)
+        peer = PeerEndpoint(host, 9093)
         return self.ask(
             RegisterBroker(broker_id, incarnation, "cluster", endpoints, peer, None, -1, BROKER_FEATURES)
         )
@@ -126,7 +134,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         for first in range(0, topics, 1000):
             cores.add_topics(range(first, first + 1000))
         creations = [cores.ask(CreateTopics((NewTopic(f"new.{number}", 1, 3),))) for number in range(21)]
-        deaths, longest_steps = [], []
+        deaths = []
+        longest_steps = []
         for broker_id in (5, 7, 9):
             deaths.append(cores.kill(broker_id))
             later = cores.register(broker_id), cores.heartbeat(broker_id), cores.take_over()

@@ -17,7 +17,8 @@ STEPS = ("one node stops", "all nodes stop", "all nodes start and take writes")
 
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Run both sizes."""
-    few, many = bench.rounds(4000, 1000), bench.rounds(40_000, 2000)
+    few = bench.rounds(4000, 1000)
+    many = bench.rounds(40_000, 2000)
     small = await _restart(bench, few)
     figures = [
         Figure(f"{few:,} partitions: {step}", took, "s") for step, took in zip(STEPS, small, strict=True)
@@ -31,7 +32,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 async def _restart(bench: Bench, partitions: int) -> tuple[float, float, float]:
     """The seconds of each of STEPS."""
     async with bench.combined(NODES) as cluster:
-        wide, everyone = WideCluster(cluster, partitions), tuple(cluster.processes)
+        wide = WideCluster(cluster, partitions)
+        everyone = tuple(cluster.processes)
         await wide.create()
         await wide.write()
         one_stops = await wide.stop(everyone[-1:])

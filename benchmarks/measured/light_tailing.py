@@ -22,7 +22,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 def _rounds(bench: Bench, cluster: LocalCluster) -> list[Figure]:
-    bootstrap, many = cluster.plan.bootstrap, loads.READERS
+    bootstrap = cluster.plan.bootstrap
+    many = loads.READERS
     waits: dict[int, list[float]] = {many: [], 1: []}
     costs: dict[int, list[float]] = {many: [], 1: []}
     with contextlib.ExitStack() as stack:

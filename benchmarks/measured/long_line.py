@@ -51,7 +51,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             ways = both_ways(plan.brokers, plan.brokers) + both_ways([OUTSIDE], [_PLAIN_ID])
             await network.slow(ways, ROUND_TRIP / 2)
             await asyncio.to_thread(clients.produce, plan.bootstrap, TOPIC, Load(8000, 1024), PARTITIONS)
-            replicated, plainly = [], []
+            replicated = []
+            plainly = []
             for _ in range(bench.rounds(3, 1)):
                 with bench.metered("long line", node_pids(cluster)):
                     took = await asyncio.to_thread(clients.produce, plan.bootstrap, TOPIC, load, PARTITIONS)
@@ -83,7 +84,8 @@ def _send(server: socket.socket, port: int, size: int) -> float:
     with ThreadPoolExecutor(1) as thread, socket.create_connection((HOST, port), TIMEOUT) as client:
         server.settimeout(TIMEOUT)
         receiving = thread.submit(_receive, server.accept()[0], size)
-        chunk, started = memoryview(bytes(_CHUNK)), time.perf_counter()
+        chunk = memoryview(bytes(_CHUNK))
+        started = time.perf_counter()
         for sent in range(0, size, _CHUNK):
             client.sendall(chunk[: size - sent])
         client.recv(1)

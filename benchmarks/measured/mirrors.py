@@ -86,7 +86,9 @@ def _compare(
     copy_backlog("mirror")
     warm_up(bench, lambda: copy_backlog("maker").total_cpu)
     rounds = [{name: copy_backlog(name) for name in copiers} for _ in range(bench.rounds(3, 1))]
-    rates, costs, delays = [], [], []
+    rates = []
+    costs = []
+    delays = []
     for name, (_, pids) in copiers.items():
         rates.append(BACKLOG.gigabytes * 1000 / statistics.median(each[name].seconds for each in rounds))
         costs.append(statistics.median(each[name].total_cpu for each in rounds) / BACKLOG.gigabytes)

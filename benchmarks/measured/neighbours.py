@@ -41,9 +41,14 @@ from kafkawire.frequent.metadata_client import MetadataRequest
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest
 from kraft.client.cluster import ClusterClient, describe_topics
 
-VICTIM, CROWDED = "victim", "crowded"
+VICTIM = "victim"
+CROWDED = "crowded"
 PARTITIONS = 48
-WARM_UP, ALONE, RAMP, BESIDE, FROZEN = 4.0, 8.0, 3.0, 12.0, 5.0
+WARM_UP = 4.0
+ALONE = 8.0
+RAMP = 3.0
+BESIDE = 12.0
+FROZEN = 5.0
 """Seconds. During RAMP, the neighbours work and the victim does not."""
 TIMEOUT = 120.0
 
@@ -159,7 +164,8 @@ async def _beside_waiting(habit: Habit, full_count: int, what: str, trial: Trial
 @contextlib.asynccontextmanager
 async def _saturated(trial: Trial, rival: Rival, directory: Path) -> AsyncIterator[str]:
     """Saturate three nodes as the benchmark `overload` does. Yields the title."""
-    count, ports = trial.crowd(1000), _ports(rival)
+    count = trial.crowd(1000)
+    ports = _ports(rival)
     orders = itertools.cycle([(1, 2, 3), (2, 3, 1), (3, 1, 2)])
     await _create(rival, CROWDED, list(itertools.islice(orders, PARTITIONS)))
     led = {port: list(range(node - 1, PARTITIONS, len(ports))) for node, port in ports.items()}

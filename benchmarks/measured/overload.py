@@ -35,7 +35,9 @@ TOPIC = "crowded"
 PARTITIONS = 48
 IN_FLIGHT = 5
 VERSION = 9
-FEW, MANY, MOST = 10, 1000, 3000
+FEW = 10
+MANY = 1000
+MOST = 3000
 TIMEOUT = 120
 
 
@@ -52,7 +54,8 @@ class Crowd:
         batch = memoryview(build_batch([(round(time.time() * 1000), b"k", bytes(100))]))
         with Wire(HOST, self.ports[1]) as wire:
             partitions = partitions_of(wire)
-        stopping, producers = asyncio.Event(), []
+        stopping = asyncio.Event()
+        producers = []
         for node_id, port in self.ports.items():
             led = [
                 ProducePartition(TOPIC, each.partition_index, batch)
@@ -129,7 +132,8 @@ async def _saturate(bench: Bench, cluster: LocalCluster, admin: Admin) -> list[F
     figures = []
     passes = [PassReports(process.log_path) for process in cluster.processes.values()]
     for count in (MANY, MOST):
-        crowd, name = Crowd(cluster), f"{count:,} saturating producers"
+        crowd = Crowd(cluster)
+        name = f"{count:,} saturating producers"
         leader_epochs, term = await epochs()
         for reports in passes:
             reports.longest()
@@ -170,7 +174,8 @@ async def _goodput(bench: Bench, cluster: LocalCluster) -> list[Figure]:
 
 async def _kill(cluster: LocalCluster, admin: Admin) -> list[Figure]:
     """Kill the node of the active controller, which is the slowest case."""
-    crowd, victim = Crowd(cluster), (await admin.quorum()).leader_id
+    crowd = Crowd(cluster)
+    victim = (await admin.quorum()).leader_id
     survivors = crowd.ports.keys() - {victim}
 
     def kill_and_wait(wire: Wire) -> float:

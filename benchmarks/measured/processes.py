@@ -60,9 +60,11 @@ class Load:
 
     def run(self, seconds: float) -> int:
         """Keep two bursts in flight for this time; returns the number of requests."""
-        line, burst = self._wire.socket, self._one * BURST
+        line = self._wire.socket
+        burst = self._one * BURST
         responses = memoryview(bytearray(self._response_size * BURST))
-        end, bursts = time.perf_counter() + seconds, 1
+        end = time.perf_counter() + seconds
+        bursts = 1
         line.sendall(burst)
         while True:
             if goes_on := time.perf_counter() < end:
@@ -126,7 +128,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     async with loaded_node(bench, 1) as one, loaded_node(bench, 2) as two:
         for warming in (one, two):
             await _rate(warming)
-        meter, started = CpuMeter({"generator": os.getpid()}), time.perf_counter()
+        meter = CpuMeter({"generator": os.getpid()})
+        started = time.perf_counter()
         rates = [(await _rate(one), await _rate(two)) for _ in range(bench.rounds(15, 5))]
         share = meter.read()["generator"].total / (time.perf_counter() - started)
     bench.say(f"the generator takes {share:.0%} of a core")

@@ -73,7 +73,8 @@ class _Workers:
 
     async def run(self, count: int, seconds: float) -> float:
         """Send tasks and wait for their end. Returns the time at which the sending began."""
-        self._left, sent_at = count, time.perf_counter()
+        self._left = count
+        sent_at = time.perf_counter()
         self._finished.clear()
         async with asyncio.timeout(clients.TIMEOUT):
             await (self.topic.send(seconds) if count == 1 else self.topic.send_many([seconds] * count))
@@ -104,7 +105,8 @@ async def _workers(bootstrap: str, members: int) -> AsyncIterator[_Workers]:
 async def _sdk(bench: Bench, bootstrap: str, members: int) -> list[Figure]:
     who = f"one member with concurrency={WORKERS}" if members == 1 else f"{members} members"
     bench.say(who)
-    count, waits = WORKERS * bench.rounds(50, 20), []
+    count = WORKERS * bench.rounds(50, 20)
+    waits = []
     async with _workers(bootstrap, members) as workers:
         sent_at = await workers.run(count, TASK_SECONDS)
         rate = count / (time.perf_counter() - sent_at)

@@ -62,14 +62,16 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 def _fill(segment: Path, subjects: int) -> None:
     *_, (_, last) = headers(segment.read_bytes())
-    offset, now_ms = last.next_offset, time.time_ns() // 1_000_000
+    offset = last.next_offset
+    now_ms = time.time_ns() // 1_000_000
     with segment.open("ab") as log:
         for subject in range(subjects):
             records = [record_of(Kind.COUNTER, "", (subject + 1) * VERSIONS)]
             for version in range(1, VERSIONS + 1):
                 number = subject * VERSIONS + version
                 text = f'{{"type":"record","name":"Order","doc":"{number}","fields":[{_FIELDS}]}}'
-                content, forms = Content("AVRO", text), Forms(digest(text), digest(text), ("Order",))
+                content = Content("AVRO", text)
+                forms = Forms(digest(text), digest(text), ("Order",))
                 records += [
                     record_of(Kind.SCHEMA, "", StoredSchema(content, guid_of(content), forms), number),
                     version_record(Version(f"orders-{subject}-value", version, SchemaId("", number))),

@@ -91,7 +91,8 @@ async def _wait_until_restored(bootstrap: str) -> None:
 def _usage_since_start(pid: int) -> tuple[float, float]:
     """The CPU seconds of a process, and the peak of its resident memory in MB."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    user_ticks, system_ticks = int(fields[11]), int(fields[12])
+    user_ticks = int(fields[11])
+    system_ticks = int(fields[12])
     peak_kibibytes = int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0])
     return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK"), peak_kibibytes * 1024 / 1e6
 

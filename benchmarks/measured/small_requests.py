@@ -56,7 +56,8 @@ def pipeline(wire: Wire, count: int, response_size: int) -> float:
     started = time.perf_counter()
     sender.start()
     buffer = bytearray(1 << 16)
-    received = released = 0
+    received = 0
+    released = 0
     while received < count * response_size:
         size = wire.socket.recv_into(buffer)
         if not size:

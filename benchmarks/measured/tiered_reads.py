@@ -42,7 +42,8 @@ TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1"}
 
 async def measure(bench: Bench) -> Sequence[Figure]:
     """Read a small and a large topic from SeaweedFS, and a third topic through a proxy that delays."""
-    small, rounds = bench.rounds(2000, 400), bench.rounds(3, 1)
+    small = bench.rounds(2000, 400)
+    rounds = bench.rounds(3, 1)
     with bench.directory() as directory, running_seaweed(directory) as weed:
 
         async def run(name: str, records: int, settings: Mapping[str, str]) -> tuple[Figure, float]:
@@ -68,7 +69,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 async def _fill(cluster: LocalCluster, records: int) -> None:
     """Write the topic, wait until it has left the disk, and restart the node, which resets its peak."""
-    bootstrap, load = cluster.plan.bootstrap, clients.Load(records, backlog.VALUE_SIZE)
+    bootstrap = cluster.plan.bootstrap
+    load = clients.Load(records, backlog.VALUE_SIZE)
     await asyncio.to_thread(clients.create_topic, bootstrap, backlog.TOPIC, backlog.PARTITIONS, 1, TIERED)
     produce = partial(clients.produce, bootstrap, backlog.TOPIC, load, backlog.PARTITIONS)
     await asyncio.to_thread(produce, queue_buffering_max_kbytes=65_536)

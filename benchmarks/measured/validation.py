@@ -53,7 +53,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     """Measure records with a key, and a value of 80 to 120 bytes."""
     figures = []
     async with bench.cluster(1, 1) as cluster, aiohttp.ClientSession(raise_for_status=True) as http:
-        (node,), (pid,) = cluster.plan.nodes, node_pids(cluster).values()
+        (node,) = cluster.plan.nodes
+        (pid,) = node_pids(cluster).values()
         for topic, config in (("plain", {}), ("validated", {"confluent.value.schema.validation": "true"})):
             await asyncio.to_thread(clients.create_topic, cluster.plan.bootstrap, topic, config=config)
         url = f"http://{HOST}:{node.node_port}/subjects/validated-value/versions"

@@ -88,7 +88,8 @@ class _Output(io.TextIOBase):
 
 def capture_output(timeline: FaultTimeline, *, echo: bool) -> None:
     """Send the application's output and log to the timeline. The nodes' logs are dropped."""
-    sys.stdout = sys.stderr = _Output(timeline, sys.stdout if echo else None)
+    sys.stdout = _Output(timeline, sys.stdout if echo else None)
+    sys.stderr = sys.stdout
     handler = logging.StreamHandler(sys.stderr)
     handler.addFilter(lambda _: running_application() is not None)
     logging.getLogger().handlers = [handler]

@@ -79,7 +79,8 @@ class ApplicationFaults(Faults):
         """The process whose records reach no broker."""
         self._target: StreamEnd | None = None
         """The connection of the write that the current fault follows."""
-        self._occasion = self._length = ""
+        self._occasion = ""
+        self._length = ""
         """Phrases for the description of the current fault."""
         self._actions |= {
             "silence": self._silence,
@@ -125,9 +126,11 @@ class ApplicationFaults(Faults):
             self._simulator.call_at(self._simulator.now + delay, self._strike, end, key)
 
     def _strike(self, end: StreamEnd, key: ApiKey) -> None:
-        self._target, self._occasion = end, f", just after {end.loop.name} sent {APIS[key].name}"
+        self._target = end
+        self._occasion = f", just after {end.loop.name} sent {APIS[key].name}"
         self.happen_now(self._aims.choice(list(self._rates.every)))
-        self._target, self._occasion = None, ""
+        self._target = None
+        self._occasion = ""
 
     # -- services ---------------------------------------------------------------------------------
 
@@ -138,16 +141,19 @@ class ApplicationFaults(Faults):
         """
         service = self.services.get(end.machine)
         if service and self._may_strand and not self._healed and self._strandings.random() < STRANDING_CHANCE:
-            self._may_strand, self._stranded = False, service.loop
+            self._may_strand = False
+            self._stranded = service.loop
             self.timeline.event(f"the records of {service.name} get stuck on their way")
             self._simulator.call_at(
                 self._simulator.now + STRANDED_FOR, self._end_stranding, "while its records wait"
             )
         if end.loop is self._stranded:
-            end.silent = end.other.silent = True
+            end.silent = True
+            end.other.silent = True
 
     def _end_stranding(self, occasion: str) -> None:
-        loop, self._stranded = self._stranded, None
+        loop = self._stranded
+        self._stranded = None
         if loop is not None and loop.life is Life.RUNNING:
             self.timeline.event(f"{loop.name} is killed, {occasion}")
             self.services[loop.machine].crash()
@@ -191,11 +197,13 @@ class ApplicationFaults(Faults):
         client = self._client()
         for end in self._streams.open_ends:
             if end.machine == client:
-                end.silent = end.other.silent = True
+                end.silent = True
+                end.other.silent = True
         return f"the open connections of {self._name(client)} fall silent"
 
     def _slow_line(self) -> str:
-        client, rate = self._client(), self._rng.choice(LINE_RATES)
+        client = self._client()
+        rate = self._rng.choice(LINE_RATES)
         self._streams.bandwidths[client] = rate
         return f"the connections of {self._name(client)} slow down to {rate // 1000} kB/s"
 

@@ -63,7 +63,8 @@ class ApplicationHistory(ClusterHistory):
         super().__init__(_plan(seed, options))
         self.metadata = CommittedMetadata(self.simulator.checks, lambda *_: None)
         self._began = self.simulator.now
-        self.timeline = self._faults.timeline = FaultTimeline(lambda: self.now)
+        self.timeline = FaultTimeline(lambda: self.now)
+        self._faults.timeline = self.timeline
         session = int(self._settings()["group.consumer.session.timeout.ms"]) / 1000
         self._traffic = Traffic(self.simulator, session, self._faults.aim)
         self._traffic.before_produce = self._faults.strand
@@ -195,7 +196,8 @@ class ApplicationHistory(ClusterHistory):
         """See `Simulation`."""
         self._faults.begin()
         traffic = self._traffic
-        healed = idle = self.simulator.now
+        healed = self.simulator.now
+        idle = healed
         grace = isolation_timeout(BrokerConfiguration(0, self._settings()))
         while (
             self.simulator.now
@@ -223,7 +225,8 @@ class ApplicationHistory(ClusterHistory):
             consumer.assign(await consumer.offsets(partitions, EARLIEST))
             while any(consumer.positions[each] < ends[each] for each in partitions):
                 for fetched in await consumer.poll():
-                    place, records = fetched.partition, fetched.records
+                    place = fetched.partition
+                    records = fetched.records
                     await topic.prepare_decoding((), (each.value for each in records))
                     values[place] += [
                         topic.decode_value(each.value, place.partition, each.offset) for each in records

@@ -99,13 +99,15 @@ class ApplicationLoop(ProcessLoop):
         self, protocol_factory: Callable[[], asyncio.BaseProtocol], host: str = "", port: int = 0, **_: object
     ) -> tuple[asyncio.Transport, Connection]:
         """Connect to a broker. Any other address acts as a load balancer in front of the running brokers."""
-        protocol, environment = protocol_factory(), self._environment
+        protocol = protocol_factory()
+        environment = self._environment
         if not isinstance(protocol, Connection):
             raise NotImplementedError(
                 f"cannot connect to {host}:{port}: only kraft's client has a network in a simulation. "
                 "Replace other servers with fakes."
             )
-        address, streams = (host, port), environment.streams
+        address = (host, port)
+        streams = environment.streams
         if address not in environment.brokers:
             address = self.rng.choice(list(filter(streams.is_listening, environment.brokers)) or [address])
         end = await streams.connect(self.machine, address)

@@ -62,7 +62,8 @@ def first_failure(main: Main, options: SimulationOptions, seeds: range) -> Failu
     if len(seeds) >= WORTH_WARMING:
         warm_up()
     cores = allowed_cores()
-    waiting, failures = iter(seeds), list[Failure]()
+    waiting = iter(seeds)
+    failures = list[Failure]()
     with posix.selectors.PollSelector() as running:
         while True:
             for seed in islice(waiting, 0 if failures else min(cores, MAX_JOBS) - len(running.get_map())):

@@ -35,7 +35,8 @@ class Traffic:
     def sent(self, end: StreamEnd, frame: memoryview) -> None:
         """Note a request. `frame` begins after the size."""
         header = parse_request_header(frame)
-        key, body = ApiKey(header.api_key), frame[header.body :]
+        key = ApiKey(header.api_key)
+        body = frame[header.body :]
         self._last_requests[end] = self._simulator.now
         if key is ApiKey.JOIN_GROUP:
             session = decode_request(key, header.api_version, body).session_timeout_ms / 1000

@@ -63,10 +63,12 @@ class CatalogJudge:
         stored = CatalogName.parse(name)
         if url != self._url or stored is None or needs_person(stored.kept_as):
             return  # a point with dropped records is the plain copy of a judged catalog
-        catalog, copies = catalog_in(self._world.stores.ever_put, name), {}
+        catalog = catalog_in(self._world.stores.ever_put, name)
+        copies = {}
         for topic_id, topic in catalog.topics.items():
             for index, remote in enumerate(topic.partitions):
-                ledger, is_behind = self._ledgers[topic_id, index], index in topic.behind
+                ledger = self._ledgers[topic_id, index]
+                is_behind = index in topic.behind
                 if (key := ((topic_id, index), remote, len(ledger.branches), is_behind)) not in self._copies:
                     self._copies[key] = self._judge_log(name, ledger, remote, is_behind=is_behind)
                 copies[topic_id, index] = self._copies[key]
@@ -79,7 +81,9 @@ class CatalogJudge:
         self._world.exercised["whole catalogs" if catalog.name.is_whole else "partial catalogs"] += 1
 
     def _judge_log(self, name: str, ledger: PartitionLedger, remote: RemoteLog, *, is_behind: bool) -> Copy:
-        start, end, batches = remote.start_offset, remote.end_offset, self.reader.batches(remote)
+        start = remote.start_offset
+        end = remote.end_offset
+        batches = self.reader.batches(remote)
         self._world.trace.detail("remote {} {} to {} {}", ledger.name, start, end, remote.epochs)
         branch = ledger.branch_of(batches, start, end, f"in {name}")
         ledger.check_start(start, self._world.now_ms, name)
@@ -121,7 +125,8 @@ class CatalogJudge:
         if new.restore_point != self._spared and self._is_below(self._spared):
             self._spared = ""  # the next expiry may delete the point, and until then it is a leftover
         if new.expired_below != old.expired_below:
-            self._expired_below, self._spared = new.expired_below, new.restore_point
+            self._expired_below = new.expired_below
+            self._spared = new.restore_point
             self._since_expiry.clear()
             for name in (judged.catalog.name for judged in self.committed):
                 is_needed = name.time_ms > self._world.now_ms - retention_ms

@@ -72,7 +72,8 @@ class BucketCluster(WatchedCluster):
     """
 
     def __init__(self, world: World, shape: ClusterShape, settings: Mapping[str, str]) -> None:
-        number, simulator = next(world.cluster_numbers), world.simulator
+        number = next(world.cluster_numbers)
+        simulator = world.simulator
         self.world = world
         self.shape = shape
         self.url = settings.get(STORE_URL) or f"s3://logs/shop-{number}"

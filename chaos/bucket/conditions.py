@@ -33,7 +33,11 @@ from metadata.configs.bucket_keys import (
 )
 from replication.backups import expiry as expiry_rules
 
-EVENTS, FLEETING, SCRATCH, ACCOUNTS, TASKS = "events", "fleeting", "scratch", key_writers.TOPIC, "tasks"
+EVENTS = "events"
+FLEETING = "fleeting"
+SCRATCH = "scratch"
+ACCOUNTS = key_writers.TOPIC
+TASKS = "tasks"
 WORKLOADS = {EVENTS: 0.85, FLEETING: 0.4, SCRATCH: 0.3, ACCOUNTS: 0.5, TOPIC: 0.45, TASKS: 0.3}
 """Each workload by its topic, and the share of the histories that have the workload."""
 UNCLEAN = "unclean"

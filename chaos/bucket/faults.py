@@ -26,7 +26,8 @@ class BucketFaults(FullDisks):
         self._actions[UNCLEAN] = self._elect_uncleanly
 
     def _trouble(self, trouble: Trouble) -> str:
-        rng, faults = self._rng, self._stores.faults
+        rng = self._rng
+        faults = self._stores.faults
         node_id = (
             rng.choice([None, *(machine.node_id for machine in self._brokers())])
             if rng.random() < 0.6
@@ -43,7 +44,8 @@ class BucketFaults(FullDisks):
         is_other_loss_under_way = self._kept_down or self._loss_budget.is_spent()
         if len(up) < 2 or is_other_loss_under_way or EVENTS not in self._image().topics:
             return None
-        stale, seconds = self._rng.choice(up), self._rng.uniform(*STALE_FOR)
+        stale = self._rng.choice(up)
+        seconds = self._rng.uniform(*STALE_FOR)
         self._keep_only([machine for machine in up if machine is not stale])
         self._after(seconds, self._keep_only, [stale])
         self._after(seconds + self._rng.uniform(*STALE_FOR), self._keep_only, list(self._machines.values()))

@@ -37,7 +37,8 @@ class ForgettingJudge:
 
     def unforgotten(self, own: JudgedCluster) -> Iterator[str]:
         """Removed records that the bucket still has. Raises ViolationError for one beyond its bound."""
-        setup, now = own.setup, own.world.simulator.now
+        setup = own.setup
+        now = own.world.simulator.now
         settings = round(setup.backup_retention * 1000), round(setup.backup_interval * 1000)
         may_delete_at = self._healed_at + deletion_wait_ms(*settings) / 1000
         allowed = (

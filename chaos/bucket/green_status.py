@@ -35,7 +35,8 @@ def check_status(own: JudgedCluster, status: BackupStatus, known_losses: Collect
     """Raise ViolationError if a green status names a restore point that cannot be restored."""
     if status.restore_point is None or problem_lines(status.problems):
         return
-    stores, number = own.world.stores, status.restore_point.number
+    stores = own.world.stores
+    number = status.restore_point.number
     for point in (kept for kept in own.catalogs.kept() if kept.catalog.name.number == number):
         own.world.exercised["green statuses judged"] += 1
         prefixes = [stores[url].objects for url in (own.url, *point.catalog.origins)]
@@ -83,7 +84,8 @@ class StatusWatcher(RepeatingClient):
 
     async def _verify_a_loss(self, cluster: ClusterClient, broker_id: int) -> None:
         own = self.own
-        broker, step = own.broker(broker_id), VerifyStep(own.image.bucket.restore_point)
+        broker = own.broker(broker_id)
+        step = VerifyStep(own.image.bucket.restore_point)
         lost = _lose_an_object(own, self.rng.random())
         while lost is not None:
             verified = await _call_broker(cluster, broker_id, VERIFY_POINT, step)

@@ -51,17 +51,22 @@ from kraft.client.cluster import ClusterClient
 from metadata.configs.bucket_keys import STORE_URL
 from replication.tiers.best_copy import BRIEF_WAIT
 
-STEADY, ONE_TOPIC, DELETED_TOPIC = "steady", "topic", "topic-deleted-again"
-DISASTER, SECOND_DISASTER = "disaster", "second-disaster"
+STEADY = "steady"
+ONE_TOPIC = "topic"
+DELETED_TOPIC = "topic-deleted-again"
+DISASTER = "disaster"
+SECOND_DISASTER = "second-disaster"
 STORIES = (STEADY, ONE_TOPIC, DELETED_TOPIC, DISASTER, DISASTER, SECOND_DISASTER, SECOND_DISASTER)
-LAGGING_BROKER, PLANNED_END = "lagging-broker", "planned-end"
+LAGGING_BROKER = "lagging-broker"
+PLANNED_END = "planned-end"
 STORMY_WAIT = 8.0
 """Seconds after which the faults end, if a step of the story still waits."""
 PATIENCE = 45.0
 """Seconds for each step without faults. They exceed the longest back-off."""
 OUTAGE = 3.0
 """Seconds before and after the skipped hours of a long outage."""
-BACKLOG, ROOM = 20.0, 9000
+BACKLOG = 20.0
+ROOM = 9000
 """Seconds of writes without a store, and the free bytes of the small bucket afterwards."""
 
 
@@ -120,7 +125,8 @@ class BucketHistory:
 
     def result(self, problem: str | None) -> ClusterResult:
         """Build the history's result. Committed batches count as operations."""
-        world, faults = self._world, [cluster.faults for cluster in self._clusters]
+        world = self._world
+        faults = [cluster.faults for cluster in self._clusters]
         ledgers = [ledger for cluster in self._clusters for ledger in cluster.ledgers.values()]
         forks = Counter({"elections that lost records": sum(len(ledger.branches) - 1 for ledger in ledgers)})
         return ClusterResult(
@@ -142,7 +148,8 @@ class BucketHistory:
     # -- steps ------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        own, setup = self._own, self._setup
+        own = self._own
+        setup = self._setup
         own.start()
         self._until("the bucket is not claimed", lambda: setup.is_store_late or own.image.bucket.url)
         own.do(partial(workloads.create_topics, own))
@@ -180,7 +187,8 @@ class BucketHistory:
 
     def _lose_the_store_for_hours(self) -> None:
         """Writes and stops go on without the store."""
-        world, own = self._world, self._own
+        world = self._world
+        own = self._own
         self._steps.append("store-away-for-hours")
         outage = StoreFault(Trouble.AWAY, self._rng.choice((None, None, own.brokers[0])))
         world.stores.faults.append(outage)
@@ -199,7 +207,8 @@ class BucketHistory:
 
     def _let_a_broker_lag(self) -> None:
         """Preview each topic's restore while the last broker cannot upload."""
-        own, world = self._own, self._world
+        own = self._own
+        world = self._world
         if len(own.brokers) > 1:
             world.stores.faults.append(StoreFault(Trouble.THROTTLES, own.brokers[-1]))
         world.run_for(OUTAGE)
@@ -210,7 +219,8 @@ class BucketHistory:
 
     def _fill_the_bucket(self) -> None:
         """A backlog grows beyond the bucket's room. Retention deletes each record after its upload."""
-        world, own = self._world, self._own
+        world = self._world
+        own = self._own
         self._steps.append("bucket-full")
         self._heal()
         world.stores.faults.append(StoreFault(Trouble.AWAY))
@@ -222,7 +232,8 @@ class BucketHistory:
         world.stores.capacity = None
 
     def _restore_topic(self) -> None:
-        topic, share = self._rng.choice(self._setup.workloads), self._rng.choice((0.0, 0.3, 0.5, 1.0))
+        topic = self._rng.choice(self._setup.workloads)
+        share = self._rng.choice((0.0, 0.3, 0.5, 1.0))
         self._own.faults.crowd(self._rng)
         self._do(f"restore {topic}", partial(operators.restore_topic, self._own, topic, share))
         if self._story == DELETED_TOPIC:
@@ -232,7 +243,8 @@ class BucketHistory:
         self._world.run_for(self._phase * self._rng.random())
 
     def _restore_cluster(self, *, loses_origin: bool = False) -> None:
-        world, old_cluster = self._world, self._own
+        world = self._world
+        old_cluster = self._own
         if loses_origin:
             self._await(partial(verdicts.unrestored, old_cluster))
         self._until("no restore point comes", partial(self._points, loses_origin=loses_origin))
@@ -274,7 +286,8 @@ class BucketHistory:
         _require(verdicts.wrong_offsets(own))
 
     def _finish_applications(self) -> None:
-        own, world = self._own, self._world
+        own = self._own
+        world = self._world
         self._heal()
         self._stop([client for client in world.clients if not isinstance(client, workloads.EagerCopier)])
         self._await(lambda: chain(verdicts.unsettled(own), verdicts.wrong_copies(own)))
@@ -347,7 +360,8 @@ class BucketHistory:
         self._await(lambda: () if is_true() else (complaint,))
 
     def _await(self, obstacles: Callable[[], Iterable[str]], patience: float = PATIENCE) -> None:
-        world, since = self._world, self._world.simulator.now
+        world = self._world
+        since = self._world.simulator.now
         while self._is_stormy and any(obstacles()):
             world.run_for(POLL_INTERVAL)
             if world.simulator.now - since > STORMY_WAIT:

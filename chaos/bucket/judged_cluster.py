@@ -115,10 +115,13 @@ class JudgedCluster(BucketCluster):
 
     def _follow(self, topic: TopicImage, index: int, configs: Mapping[str, str]) -> None:
         if (key := (topic.topic_id.bytes, index)) not in self.ledgers:
-            ledger = self.ledgers[key] = PartitionLedger(topic.name, index)
+            ledger = PartitionLedger(topic.name, index)
+            self.ledgers[key] = ledger
             if (state := topic.restored) is not None:
-                source, source_id = self._source(state.catalog), state.source_topic_id.bytes
-                copy, chosen = source.copies[source_id, index], TopicInCatalog(source.catalog, source_id)
+                source = self._source(state.catalog)
+                source_id = state.source_topic_id.bytes
+                copy = source.copies[source_id, index]
+                chosen = TopicInCatalog(source.catalog, source_id)
                 ledger.configure(configs)
                 ledger.may_split_transactions = chosen.may_split_transactions
                 ledger.inherit(copy.ledger, copy.branch, copy.remote, self.world.instant)

@@ -49,7 +49,8 @@ def _is_remainder(batch: bytes, original: bytes, start: int) -> bool:
     """Whether `batch` is `original` without some records below `start`, as repacking leaves it."""
     if batch == original or read_header(batch).next_offset != read_header(original).next_offset:
         return False
-    left, records = stored_records([batch]), stored_records([original])
+    left = stored_records([batch])
+    records = stored_records([original])
     is_tail = left == records[len(records) - len(left) :]
     return is_tail and all(record in left for record in records if record.offset >= start)
 
@@ -164,9 +165,11 @@ class PartitionLedger:
         """Begin as the restore of `remote`, which is a copy of the source's `branch`."""
         entries = branch.entries[: branch.count_below(remote.end_offset)]
         self.last.entries = [entry._replace(committed=now) for entry in entries]
-        self.was_compacted, self.may_have_gaps = source.was_compacted, source.may_have_gaps
+        self.was_compacted = source.was_compacted
+        self.may_have_gaps = source.may_have_gaps
         self.may_split_transactions |= source.may_split_transactions
-        self.trimmed = self.catalog_start = remote.start_offset
+        self.trimmed = remote.start_offset
+        self.catalog_start = self.trimmed
         self.released = remote.end_offset if self.is_tiered else remote.compacted_to
 
     def deletable(self, now_ms: int) -> int:
@@ -229,7 +232,9 @@ class PartitionLedger:
 
     def elected(self, leader: LocalReplica, now: Instant, *, is_current: bool) -> None:
         """Check a new leader. `is_current` unless the metadata name a later leader already."""
-        last, log, self.first_led = self.last, leader.log, min(now, self.first_led)
+        last = self.last
+        log = leader.log
+        self.first_led = min(now, self.first_led)
         if not self.may_fork:
             if is_current and log.end_offset < last.end:
                 raise ViolationError(f"{last.end} is committed, and the new leader is {leader!r}")
@@ -240,7 +245,8 @@ class PartitionLedger:
         elif all(entry.header.partition_leader_epoch < leader.leader_epoch for entry in last.entries[-1:]):
             shared = self._shared_with(log)
             if shared != last.entries and leader.leader_epoch > last.first_epoch:
-                last.replaced, self.catalog_start = now, 0
+                last.replaced = now
+                self.catalog_start = 0
                 self.may_have_gaps |= shared != last.entries[: len(shared)]
                 self.branches.append(Branch(shared, leader.leader_epoch))
         self.newest_epoch = max(self.newest_epoch, leader.leader_epoch)

@@ -49,7 +49,8 @@ async def create_backup(own: JudgedCluster, cluster: ClusterClient) -> None:
         reply = await call(CREATE_BACKUP, CreateBackup(reply.ticket), cluster)
     judged = next(judged for judged in own.catalogs.committed if judged.catalog.name.number == point.number)
     for key, (branch, end) in ends.items():
-        ledger, found = own.ledgers[key], judged.copies[key].remote.end_offset if key in judged.copies else 0
+        ledger = own.ledgers[key]
+        found = judged.copies[key].remote.end_offset if key in judged.copies else 0
         must_still_have_them = branch is ledger.last and not ledger.is_deleted
         if (found < end and must_still_have_them) or not point.is_whole:
             raise ViolationError(

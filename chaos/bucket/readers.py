@@ -44,14 +44,17 @@ class Auditor(RepeatingClient):
         return self.own.image.topics.by_name[name[0]].partitions[name[1]].leader_epoch
 
     async def session(self, cluster: ClusterClient) -> None:
-        broker_id, rng = self.rng.choice(self.own.brokers), self.rng
+        broker_id = self.rng.choice(self.own.brokers)
+        rng = self.rng
         if not (names := [name for name in self.names() if self.leader(name) == broker_id]):
             return
         if broker_id not in cluster.brokers:
             await cluster.metadata(())
-        positions, is_committed = {}, rng.random() < 0.6
+        positions = {}
+        is_committed = rng.random() < 0.6
         for name in names:
-            start, end = self.own.ledger(name).catalog_start, self.own.ledger(name).last.end
+            start = self.own.ledger(name).catalog_start
+            end = self.own.ledger(name).last.end
             positions[name] = rng.choice((start, rng.randint(min(start, end), end)))
         for _ in range(3):
             sizes = rng.choice(SIZES), rng.choice(SIZES)
@@ -72,7 +75,8 @@ class Auditor(RepeatingClient):
             FetchPartition(*name, self._epoch(name), at, -1, -1, sizes[1]) for name, at in positions.items()
         ]
         request = FetchRequest(-1, round(WAIT * 1000), 1, sizes[0], int(is_committed), 0, -1, parts, [], "")
-        began, response = self.now, await cluster.call(broker_id, ApiKey.FETCH, request, TIMEOUT)
+        began = self.now
+        response = await cluster.call(broker_id, ApiKey.FETCH, request, TIMEOUT)
         found = {(result.topic, result.partition): result for result in response.results}
         batches = {name: split(result.records.view) for name, result in found.items()}
         for problem in _broken_limits(
@@ -82,7 +86,8 @@ class Auditor(RepeatingClient):
         is_immediate = self.now - began < WAIT / 2
         has_nothing = all(_must_wait(result, positions[name]) for name, result in found.items())
         # One such response is no spin: an error ends the wait, and may be over at the partition's next read.
-        was_futile, self._was_futile = self._was_futile, is_immediate and bool(found) and has_nothing
+        was_futile = self._was_futile
+        self._was_futile = is_immediate and bool(found) and has_nothing
         if was_futile and self._was_futile:
             raise ViolationError(f"two fetches of {positions} return nothing at once, so clients would spin")
         for name, result in found.items():
@@ -107,7 +112,8 @@ class Auditor(RepeatingClient):
         batches: list[bytes],
         aborted: Sequence[tuple[int, int]] | None,
     ) -> int:
-        ledger, end = self.own.ledger(name), read_header(batches[-1]).next_offset
+        ledger = self.own.ledger(name)
+        end = read_header(batches[-1]).next_offset
         branch = ledger.branch_of(batches, offset, end, f"in a fetch at {offset}")
         if aborted is not None and not ledger.may_fork:
             visible = _ends(visible_batches(branch.between(offset, branch.end))) & _ends(batches)
@@ -121,7 +127,8 @@ class Auditor(RepeatingClient):
 
     async def search(self, cluster: ClusterClient, name: PartitionName, share: float) -> bool:
         """Search the time of a record that lies at `share` of the log. Returns whether the search ended."""
-        ledger, make = self.own.ledger(name), ListOffsetsRequest.ListOffsetsTopic
+        ledger = self.own.ledger(name)
+        make = ListOffsetsRequest.ListOffsetsTopic
         if not ledger.last.entries or ledger.may_fork or ledger.was_compacted:
             return True
         time_ms = ledger.last.entries[int(share * len(ledger.last.entries))].header.base_timestamp
@@ -131,7 +138,8 @@ class Auditor(RepeatingClient):
         leader = self.leader(name)
         found = (await cluster.call(leader, ApiKey.LIST_OFFSETS, request, TIMEOUT)).topics[0].partitions[0]
         if not found.error_code:
-            matches, start = list(_not_older(ledger.last, time_ms)), ledger.deletable(self.now_ms())
+            matches = list(_not_older(ledger.last, time_ms))
+            start = ledger.deletable(self.now_ms())
             maybe_deleted = [match for match in matches if match < start]
             kept = [match for match in matches if match >= start]
             right = maybe_deleted + kept[:1]
@@ -155,10 +163,12 @@ class LastAuditor(Auditor):
         await cluster.metadata(())
         while self.positions:
             name, offset = next(iter(self.positions.items()))
-            ledger, log = self.own.ledger(name), next(self.own.replicas(name)).log
+            ledger = self.own.ledger(name)
+            log = next(self.own.replicas(name)).log
             position = {name: max(offset, log.start_offset)}
             if position[name] < log.end_offset:
-                sizes, is_committed = (max(SIZES),) * 2, not ledger.may_fork
+                sizes = (max(SIZES),) * 2
+                is_committed = not ledger.may_fork
                 found = await self.fetch(
                     cluster, self.leader(name), position, sizes, is_committed=is_committed
                 )

@@ -151,7 +151,8 @@ async def delete_after_last_record(own: JudgedCluster, cluster: ClusterClient) -
 def stop_after_last_record(own: JudgedCluster) -> None:
     """Stop all brokers at once after a write. Raises ViolationError if the bucket lacks a record."""
     own.do(partial(write_last_record, own))
-    topic_id, left = own.image.topics.by_name[FAREWELL].topic_id.bytes, list[None]()
+    topic_id = own.image.topics.by_name[FAREWELL].topic_id.bytes
+    left = list[None]()
     running = [process for broker in own.brokers if (process := own.machines[broker].process) is not None]
     for process in running:
         process.leave(partial(left.append, None))

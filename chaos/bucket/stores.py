@@ -217,7 +217,8 @@ class _NodeStore:
         return troubles
 
     async def _change(self, troubles: Sequence[Trouble], effect: Callable[[], None]) -> None:
-        stores, latency = self._stores, self._latency(troubles)
+        stores = self._stores
+        latency = self._latency(troubles)
         stores.writers.setdefault(self.url, set()).add(self._node_id)
         delay = stores.rng.uniform(*LATE) if Trouble.LATE in troubles else 0.0
         effect_at = stores.simulator.now + latency + delay

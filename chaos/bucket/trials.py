@@ -19,7 +19,8 @@ class ColdReader(Auditor):
     """Reads one batch and searches one time, from an empty cache and a slow store."""
 
     async def session(self, cluster: ClusterClient) -> None:
-        own, stores = self.own, self.own.world.stores
+        own = self.own
+        stores = self.own.world.stores
         remote = next(own.replicas(NAME)).log.remote
         spans = [] if remote is None else own.catalogs.reader.segments(remote)
         if remote is not None and spans and not own.ledger(NAME).may_fork:
@@ -59,7 +60,8 @@ def write_without_store(own: JudgedCluster) -> None:
 
 def stop_without_store(own: JudgedCluster) -> None:
     """Check that a broker stops in time while its requests hang. Raises ViolationError."""
-    world, stopped = own.world, list[bool]()
+    world = own.world
+    stopped = list[bool]()
     own.faults.restart(own.brokers[0], lambda: stopped.append(True))
     bound = LAST_ROUND + LEAVE_TIMEOUT + 1
     world.until("a broker does not stop while the store is away", lambda: stopped, bound)

@@ -33,7 +33,8 @@ def unsettled(own: JudgedCluster) -> Iterator[str]:
     if not own.serves():
         yield "a broker does not serve"
     for name in own.partitions():
-        ledger, replicas = own.ledger(name), list(own.replicas(name))
+        ledger = own.ledger(name)
+        replicas = list(own.replicas(name))
         partition = own.image.topics.by_name[name[0]].partitions[name[1]]
         if not len(partition.isr) == len(partition.replicas) == len(replicas) or partition.removing:
             yield f"{name} is not in sync: {partition}"
@@ -49,7 +50,8 @@ def wrong_replicas(own: JudgedCluster) -> Iterator[str]:
     for name in own.partitions():
         ledger = own.ledger(name)
         for replica in own.replicas(name):
-            start, end = replica.log.local_start_offset, replica.high_watermark
+            start = replica.log.local_start_offset
+            end = replica.high_watermark
             batches = local_batches(replica.log, start, end)
             yield from (
                 f"{replica!r} {problem}" for problem in ledger.differences(ledger.last, batches, start, end)
@@ -66,7 +68,8 @@ def unsaved(own: JudgedCluster) -> Iterator[str]:
         yield "there is no restore point"
         return
     for name in own.partitions():
-        leader, ledger = next(own.replicas(name)), own.ledger(name)
+        leader = next(own.replicas(name))
+        ledger = own.ledger(name)
         copy = point.copies.get(leader.key)
         if copy is None or copy.remote.end_offset != ledger.last.end:
             yield f"{point.catalog.name} does not end with {leader!r}"
@@ -79,7 +82,8 @@ def undeleted(own: JudgedCluster) -> Iterator[str]:
     for name in own.partitions():
         ledger = own.ledger(name)
         for replica in own.replicas(name):
-            log, config = replica.log, replica.log.config
+            log = replica.log
+            config = replica.log.config
             size = sum(map(len, ledger.last.between(log.start_offset, log.end_offset)))
             if log.first_undecided() is not None:
                 continue

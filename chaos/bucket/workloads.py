@@ -44,7 +44,8 @@ async def _create(own: JudgedCluster, topic: str, cluster: ClusterClient) -> Non
 
 def applications(own: JudgedCluster) -> list[SimulatedClient]:
     """The clients of a cluster's workloads."""
-    workloads, numbers = own.setup.workloads, own.world.client_numbers
+    workloads = own.setup.workloads
+    numbers = own.world.client_numbers
     clients: list[SimulatedClient] = [
         PlainWriter(own, topic) for topic in (EVENTS, FLEETING) if topic in workloads
     ]
@@ -128,7 +129,8 @@ class TransactionWriter(RepeatingClient):
         ) as producer:
             await producer.init()
             while not self.stopping.is_set():
-                value, commits = self.new_value(), self.rng.random() < 0.5
+                value = self.new_value()
+                commits = self.rng.random() < 0.5
                 producer.begin()
                 for index in range(EVENT_PARTITIONS):
                     await producer.send(EVENTS, value, key=TRANSACTION, partition=index)

@@ -46,13 +46,18 @@ def draw_trial(
     disconnects: Sequence[Disconnect],
 ) -> DisconnectTrial:
     """Choose a fault, mostly of a leader. `active_controller` is None if the quorum cannot spare a node."""
-    disconnect, aim, target = rng.choice(disconnects), rng.random(), rng.choice(partitions)
+    disconnect = rng.choice(disconnects)
+    aim = rng.random()
+    target = rng.choice(partitions)
     if aim < 0.3 and active_controller is not None and disconnect in CONTROLLER_DISCONNECTS:
-        node, role = active_controller, "controller"
+        node = active_controller
+        role = "controller"
     elif aim > 0.8 or disconnect is Disconnect.CLIENTS:
-        node, role = rng.choice([each for each in target.replicas if each != target.leader]), "follower"
+        node = rng.choice([each for each in target.replicas if each != target.leader])
+        role = "follower"
     else:
-        node, role = target.leader, "leader"
+        node = target.leader
+        role = "leader"
 
     def must_take_writes(partition: PartitionImage) -> bool:
         healthy = len(set(partition.isr) - {node})

@@ -129,7 +129,8 @@ class BitFlips(Faults):
 
     def _outage_rot(self) -> str | None:
         """End all brokers one by one, and damage a file of the last leader, which also starts last."""
-        last, rng = self._expendable_broker(), self._rng
+        last = self._expendable_broker()
+        rng = self._rng
         if last is None:
             return None
         others = [each for each in self._brokers() if each is not last]
@@ -159,7 +160,8 @@ class BitFlips(Faults):
 
         Journal, vote and identity are damaged only if the operator may replace the disk.
         """
-        up, rng = self._controllers(), self._rng
+        up = self._controllers()
+        rng = self._rng
         if len(up) < self._shape.controllers:
             return None
         victim = rng.choice(up)

@@ -73,10 +73,13 @@ class ChangingMachines(VoterChanges):
         """See `VoterChanges`. With the autopilot, the reasons why it has not come to rest."""
         if self._rates.every.keys().isdisjoint(AUTOPILOT_KINDS):
             return super().quorum_problems()
-        leader, image, now = self._leader(), self._image(), self._streams.simulator.now
+        leader = self._leader()
+        image = self._image()
+        now = self._streams.simulator.now
         if leader is None or leader.autopilot.rounds is None:
             return ["no autopilot runs"]
-        voters, plan = leader.driver.voters.ids, leader.autopilot.rounds.plan
+        voters = leader.driver.voters.ids
+        plan = leader.autopilot.rounds.plan
         if self._unchanged[0] != (image.topics, voters):
             self._unchanged = (image.topics, voters), now
         found = self._misplaced(image)
@@ -133,8 +136,10 @@ class ChangingMachines(VoterChanges):
         if self._added == MAX_NEW_BROKERS:
             return None
         self._added += 1
-        node_id, site = self._shape.brokers + self._added, next(iter(self._machines.values())).site
-        machine = self._machines[node_id] = Machine(site, node_id, DiskConditions())
+        node_id = self._shape.brokers + self._added
+        site = next(iter(self._machines.values())).site
+        machine = Machine(site, node_id, DiskConditions())
+        self._machines[node_id] = machine
         if full_disks.KIND in self._rates.every:
             machine.storage.capacity = full_disks.CAPACITY
         self.revive(machine)
@@ -155,7 +160,8 @@ class ChangingMachines(VoterChanges):
         return str(victim)
 
     def _lose_machine(self) -> str | None:
-        leader, up = self._leader(), self._brokers()
+        leader = self._leader()
+        up = self._brokers()
         if leader is not None and len(leader.driver.voters.ids) == 5 and self._rng.random() < 0.5:
             victim = self._machines.get(self._rng.choice(leader.driver.voters.ids))
             if victim is None or not self._gone.isdisjoint(leader.driver.voters.ids):

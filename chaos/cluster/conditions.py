@@ -260,7 +260,8 @@ def draw_rates(rng: random.Random) -> FaultRates:
     every = {}
     calm = rng.random() < CALM
     for kind, (low, high, missing) in FAULTS.items():
-        mean, present = rng.uniform(low, high), rng.random() >= missing
+        mean = rng.uniform(low, high)
+        present = rng.random() >= missing
         if present and not calm:
             every[kind] = mean
     return FaultRates(every, down=rng.uniform(0.1, 2.0), lasting=rng.uniform(0.2, 3.0))

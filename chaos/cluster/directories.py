@@ -96,11 +96,13 @@ class FailingDirectories(OperatorFaults):
     # -- failures ---------------------------------------------------------------------------------
 
     def _fail_directory(self) -> str | None:
-        rng, up = self._rng, self._brokers()
+        rng = self._rng
+        up = self._brokers()
         is_busy = self._kept_down or any(each.failing for each in self._disks.values())
         if not up or is_busy or self._loss_budget.is_spent():
             return None
-        victim, directory = rng.choice(up), rng.choice(DISKS)
+        victim = rng.choice(up)
+        directory = rng.choice(DISKS)
         fate = rng.choice(("returns", "replaced", "outage"))
         if fate == "outage":
             self._outage(victim, directory, rng)
@@ -152,7 +154,8 @@ class FailingDirectories(OperatorFaults):
 
     def _move_logs(self) -> str | None:
         """Move about half of a broker's replicas, and cancel the moves of the others."""
-        rng, up = self._rng, self._brokers()
+        rng = self._rng
+        up = self._brokers()
         if not up:
             return None
         broker_id = rng.choice(up).node_id

@@ -370,7 +370,8 @@ class Faults:
         )
 
     def _disconnect_partly(self, *disconnects: Disconnect) -> str:
-        disconnect, machines = self._rng.choice(disconnects), self._machines.values()
+        disconnect = self._rng.choice(disconnects)
+        machines = self._machines.values()
         victim = self._rng.choice(
             [each for each in machines if disconnect in CONTROLLER_DISCONNECTS or not each.is_controller]
         )
@@ -569,7 +570,8 @@ class Faults:
 
     def _starve(self) -> str | None:
         """Leave a group coordinator running alone, below min.insync.replicas."""
-        up, survivor = self._brokers(), self._coordinator(CONSUMER_OFFSETS, MODERN_GROUP)
+        up = self._brokers()
+        survivor = self._coordinator(CONSUMER_OFFSETS, MODERN_GROUP)
         if len(up) < 2 or survivor is None or self._loss_budget.is_spent():
             return None
         until = self._streams.simulator.now + self._rng.uniform(*UNDER_MIN_ISR_SECONDS)

@@ -125,7 +125,8 @@ def _none_aborted(self: Log, start: int, end: int) -> list[AbortedTransaction]:
 
 
 def _read_to_the_end(self: LocalReplica, *args: Any, **options: Any) -> ClientRead:
-    high_watermark, self.high_watermark = self.high_watermark, self.log.end_offset
+    high_watermark = self.high_watermark
+    self.high_watermark = self.log.end_offset
     try:
         return _read(self, *args, **options)
     finally:
@@ -154,7 +155,8 @@ def _anybody_is_eligible(*_: object) -> bool:
 def _add_any_caught_up_replica(
     self: LeaderRole, broker: int, high_watermark: int, now: float, **_: bool
 ) -> bool:
-    isr, end = self.isr, self.followers[broker].end_offset
+    isr = self.isr
+    end = self.followers[broker].end_offset
     if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
         return False
     if end < max(high_watermark, self.start_offset):

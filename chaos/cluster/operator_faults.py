@@ -67,7 +67,8 @@ class OperatorFaults(Faults):
 
     def _stay_away(self) -> str | None:
         """Keep a broker down for longer than `delete.retention.ms`. Then let the broker lead."""
-        victim, rng = self._absentee(), self._rng
+        victim = self._absentee()
+        rng = self._rng
         if victim is None:
             return None
         self._keep_down(victim, cleanly=rng.random() < 0.5)
@@ -82,7 +83,8 @@ class OperatorFaults(Faults):
 
     def _drain(self) -> str | None:
         """Move the replicas off a running or stopped broker. Later move them back, and let them lead."""
-        victim, rng = self._absentee(), self._rng
+        victim = self._absentee()
+        rng = self._rng
         if victim is None:
             return None
         is_down = rng.random() < 0.6
@@ -92,7 +94,8 @@ class OperatorFaults(Faults):
         return f"{victim.node_id} {'down' if is_down else 'up'}"
 
     async def _drain_and_return(self, victim: Machine, rng: random.Random) -> None:
-        broker_id, operator = victim.node_id, self.operator
+        broker_id = victim.node_id
+        operator = self.operator
         before = self._replicas_on(broker_id)
         brokers = operator.context.bootstrap
         spares = brokers if rng.random() < 0.5 else ()
@@ -134,7 +137,8 @@ class OperatorFaults(Faults):
         The history must begin with a minimum of 1. Otherwise the loss that a power loss may cause would
         depend on when each broker saw the change.
         """
-        partition, rng = self._some_partition(), self._rng
+        partition = self._some_partition()
+        rng = self._rng
         if partition is None or self._shape.min_isr > 1:
             return None
         value = str(rng.randint(1, self._shape.replicas))

@@ -25,7 +25,8 @@ def shrink(plan: Plan, run: PlanRunner, on_shrunk: Callable[[Plan], None]) -> tu
             smaller = replace(candidate, without=plan.without | candidate.without)
             attempt = run(smaller)
             if attempt.problem is not None and _kind(attempt) == kind:
-                plan, result = smaller, attempt
+                plan = smaller
+                result = attempt
                 on_shrunk(plan)
     return plan, result
 

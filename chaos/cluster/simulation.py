@@ -383,7 +383,8 @@ class ClusterHistory:
         return not self._rates.every.keys().isdisjoint(OperatorFaults.KINDS)
 
     def _rare_clients(self) -> list[SimulatedClient]:
-        context, clients = self._context, list[SimulatedClient]()
+        context = self._context
+        clients = list[SimulatedClient]()
         if "topic-recreators" in self._shape.rare_clients:
             recreator = TopicRecreator(context, RECREATOR)
             if "coordinator-kills" in self._shape.rare_clients:
@@ -459,7 +460,8 @@ class ClusterHistory:
         """Disconnect a node, and check that each partition with a healthy majority takes writes."""
         topic = self.image.topics.get(TOPIC)
         assert topic is not None
-        shape, rng = self._shape, self.plan.chance(TRIAL)
+        shape = self._shape
+        rng = self.plan.chance(TRIAL)
         spare = self._active_controller()
         trial = draw_trial(rng, list(topic.partitions), shape.min_isr, spare, shape.trial_disconnects)
         if not trial.partitions:

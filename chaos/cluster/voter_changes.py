@@ -83,7 +83,8 @@ class VoterChanges(BitFlips):
         return KIND not in self._rates.every and super()._others_have_all_metadata(victim)
 
     def _change_voters(self) -> str | None:
-        leader, rng = self._leader(), self._rng
+        leader = self._leader()
+        rng = self._rng
         if leader is None or self._is_busy():
             return None
         if not leader.driver.voters.is_dynamic:
@@ -148,7 +149,8 @@ class VoterChanges(BitFlips):
 
     def _lose_disk(self, victim: Machine) -> str:
         """Stop a voter. Empty or damage its disk once the other voters have what it has acknowledged."""
-        rng, self._damaged = self._rng, victim
+        rng = self._rng
+        self._damaged = victim
 
         def damage() -> None:
             if rng.random() < 0.5:

@@ -97,7 +97,8 @@ class HarmedCopies:
     def flaws(self, harms: Iterable[Harm]) -> Iterator[str]:
         """The reasons why these harms are not mended."""
         for broker_id, key, unaware in harms:
-            process, known = self._machines[broker_id].process, self._image().brokers[broker_id]
+            process = self._machines[broker_id].process
+            known = self._image().brokers[broker_id]
             if process is None or process is unaware or broker_id in self.ongoing:
                 yield f"broker {broker_id} has not started since its harm"
             elif process.broker is None or known.incarnation != process.incarnation or not known.active:
@@ -114,7 +115,8 @@ class HarmedCopies:
         if replica is None:
             yield f"broker {process.node_id} lacks a replica"
             return
-        log, name = replica.log, f"{replica.topic}-{replica.index} on {replica.local_id}"
+        log = replica.log
+        name = f"{replica.topic}-{replica.index} on {replica.local_id}"
         if replica.local_id not in partition.isr:
             yield f"{name} is not in sync"
         elif log.integrity.has_findings or log.integrity.unchecked or log.is_barred:

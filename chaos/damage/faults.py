@@ -184,7 +184,8 @@ class DamageFaults(AllFaults):
         return self._end_all(up, power_lost=False) if up else None
 
     def _lose_power(self) -> str | None:
-        brokers, rng = self._some_machine(), self._rng
+        brokers = self._some_machine()
+        rng = self._rng
 
         def lose_unsynced() -> None:
             if self._harm_all(brokers, "a machine lost power"):
@@ -214,7 +215,8 @@ class DamageFaults(AllFaults):
     def _damage_stopped(self) -> str | None:
         if self._kept_down:
             return None
-        brokers, rng = self._some_machine(), self._rng
+        brokers = self._some_machine()
+        rng = self._rng
 
         def damage() -> None:
             for _ in range(rng.choice((1, 1, 2, 5))):
@@ -223,7 +225,8 @@ class DamageFaults(AllFaults):
         return self._while_stopped(brokers, rng, damage)
 
     def _damage_running(self) -> str | None:
-        up, rng = self._brokers(), self._rng
+        up = self._brokers()
+        rng = self._rng
         rng.shuffle(up)
         if (victim := next((each for each in up if self._damage(each, rng)), None)) is None:
             return None
@@ -232,12 +235,14 @@ class DamageFaults(AllFaults):
 
     def _damage(self, victim: Machine, rng: random.Random) -> bool:
         """Damage one file of a broker, if the majority can do without the file."""
-        storage, harm = storage_of(victim), rng.choice(self._rates.harms or HARMS)
+        storage = storage_of(victim)
+        harm = rng.choice(self._rates.harms or HARMS)
         owners = self._harmable_directories(victim.node_id)
         paths = [each for each in self._eligible(victim) if directory_of(each) in owners]
         if (path := choose_file(storage, paths, harm, rng)) is None:
             return False
-        kind, key = kind_of(path), owners[directory_of(path)]
+        kind = kind_of(path)
+        key = owners[directory_of(path)]
         is_noticed = kind == LOG and self._shape.scrub is not None
         self.copies.add(Harm(victim.node_id, key, None if is_noticed else victim.process))
         if harm == REMOVE and key is not None and victim.process is None and rng.random() < WHOLE_LOGS:
@@ -253,7 +258,8 @@ class DamageFaults(AllFaults):
         return [each for each in storage_of(victim).paths() if not kinds or kind_of(each) in kinds]
 
     def _damage_file(self, victim: Machine, path: str, harm: str, rng: random.Random) -> None:
-        kind, role = kind_of(path), "controller" if victim.is_controller else "broker"
+        kind = kind_of(path)
+        role = "controller" if victim.is_controller else "broker"
         self._trace.note("harm", victim.node_id, damage_file(storage_of(victim), path, harm, rng))
         self.exercised[f"{harm} a {'running' if victim.process else 'stopped'} {role}'s {kind}"] += 1
         if kind == META_PROPERTIES:
@@ -372,7 +378,8 @@ class DamageFaults(AllFaults):
 
     def _wrong_clock(self) -> str | None:
         """Boot a machine with a clock that is far off. The clock is corrected while the processes run."""
-        rng, controllers = self._rng, self._controllers()
+        rng = self._rng
+        controllers = self._controllers()
         if self._kept_down or any(each.clock.skew_ms for each in self._machines.values()):
             return None
         victims = [rng.choice(controllers)] if controllers and rng.random() < 0.2 else self._some_machine()

@@ -13,7 +13,8 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc
 from logstore.disk.files import LEFTOVERS, LOG, offset_in_name
 
-REMOVE, SHORTEN, FLIP = HARMS = ("remove", "cut", "flip")
+HARMS = ("remove", "cut", "flip")
+REMOVE, SHORTEN, FLIP = HARMS
 SEGMENT_SHARE = 0.5
 """The share of the damage that hits segments. All other kinds of files share the rest evenly."""
 _UNCHECKED = frozenset((*range(8), *range(12, 16)))
@@ -80,11 +81,13 @@ def flaw_of(storage: DamageableStorage, directory: str, start: int, end: int) ->
             continue
         if base_offset > reached:
             return f"lacks the offsets from {reached} to {base_offset}"
-        content, size = storage.content(f"{directory}/{name}"), 0
+        content = storage.content(f"{directory}/{name}")
+        size = 0
         for position, header in whole_batches(content):
             if not check_crc(content, position, header):
                 break
-            size, reached = position + header.size, max(reached, header.next_offset)
+            size = position + header.size
+            reached = max(reached, header.next_offset)
         if size < len(content):
             return f"is corrupt at byte {size} of {name}"
     return f"ends at {reached}, before {end}" if reached < end else None

@@ -44,7 +44,9 @@ class RevertedFounder(DamageFaults):
         self._after(ROUND, self._take_image)
 
     def _revert_founder(self) -> str | None:
-        founder, leader, image = self._founder, self._leader(), self._early_image
+        founder = self._founder
+        leader = self._leader()
+        image = self._early_image
         if leader is None or image is None or self._kept_down or self._is_busy() or founder.disks > 1:
             return None
         if len(leader.driver.voters.ids) < 3 or not self._is_settled(leader):
@@ -56,7 +58,8 @@ class RevertedFounder(DamageFaults):
                 self._trace.note("harm", founder.node_id, "the founder was reverted")
                 self.exercised["the founder was reverted"] += 1
                 put_back(founder, image)
-                self.reverted, self._early_image = founder, None
+                self.reverted = founder
+                self._early_image = None
             self._release(founder)
 
         self._damaged = founder

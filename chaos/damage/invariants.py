@@ -59,7 +59,8 @@ class DamageInvariants(ReplicationInvariants):
 
     def _check_committed_end(self, replica: LocalReplica) -> None:
         """A harmed copy may lack records. But while it runs and is electable, it gives up no offsets."""
-        place, end = (replica.local_id, replica.key), replica.log.end_offset
+        place = (replica.local_id, replica.key)
+        end = replica.log.end_offset
         observed, committed = self._committed_ends.get(place, (None, 0))
         if observed is replica and end < committed:
             partition = self._view.image.topics.partition(*replica.key)

@@ -108,7 +108,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "synced-damage-passes-for-torn": Mutant(
         "a hole below the recovery point ends the log",
-        (Edit(f"{_LOADER}_count_batches", "= self._facts.known_to,", "= 0,"),),
+        (Edit(f"{_LOADER}_count_batches", "synced = self._facts.known_to", "synced = 0"),),
         scenarios.KILLED_SINGLES,
     ),
     "round-syncs-nothing": Mutant(

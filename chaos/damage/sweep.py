@@ -142,7 +142,8 @@ class StoppedReplica(ScriptedCluster):
         self._run_for(12.0)  # the high watermark reaches the checkpoints
 
     def _stop_victim(self) -> None:
-        role, is_clean = self._situation.role, self._situation.is_clean
+        role = self._situation.role
+        is_clean = self._situation.is_clean
         if role is not Role.LAST_LEADER:
             self._stop(self._victim, is_clean=is_clean)
             self._write_record()
@@ -188,7 +189,8 @@ class StoppedReplica(ScriptedCluster):
 
     def _write(self, batch: bytes, origin: Origin = Origin.CLIENT) -> None:
         """Append a batch of one record as with `acks=all`, and wait for its commit."""
-        leader, offset = self._leader, len(self._acknowledged)
+        leader = self._leader
+        offset = len(self._acknowledged)
         clock = self._machines[leader.local_id].clock
         while leader.log.end_offset == offset:  # a roll may come first
             with self._inside(leader.local_id):
@@ -232,7 +234,8 @@ class StoppedReplica(ScriptedCluster):
 
     def pairs(self) -> Iterator[Pair]:
         """Each two damages of the victim, and each of the victim with each of a follower."""
-        own, others = list(self._damages(self._victim)), list(self._damages(self._others[0]))
+        own = list(self._damages(self._victim))
+        others = list(self._damages(self._others[0]))
         for first, second in (*combinations(own, 2), *product(own, others)):
             if (first.broker, first.path) != (second.broker, second.path) or first.harm == second.harm:
                 yield from (Pair(first, second, order) for order in permutations(self._partition.replicas))
@@ -294,9 +297,11 @@ class StoppedReplica(ScriptedCluster):
                 yield f"broker {broker} is wrong about its role"
 
     def _check_records(self, broker: int) -> None:
-        replica, wanted = self._replica_on(broker), self._acknowledged
+        replica = self._replica_on(broker)
+        wanted = self._acknowledged
         assert replica is not None
-        log, offsets = replica.log, range(len(wanted))
+        log = replica.log
+        offsets = range(len(wanted))
         with self._inside(broker):
             try:
                 stored = [_batch_at(log, offset) for offset in offsets]

@@ -158,7 +158,8 @@ async def _stream(run: DemoRun, client: ClusterClient, lines: list[Line], partit
                 await gates[number].wait()
             partition = partition_of.get(line.key)
             if partition is None:
-                partition = partition_of[line.key] = partition_for_key(line.key, partitions)
+                partition = partition_for_key(line.key, partitions)
+                partition_of[line.key] = partition
             value = encode_value(run.history.sent(partition), PRODUCER, line.key, line.text)
             run.meter.sent(partition, time.monotonic())
             await producer.send(TOPIC, value, key=line.key, partition=partition)
@@ -241,7 +242,8 @@ async def _watched(run: DemoRun, watcher: ClusterClient, console: Console) -> As
 
 async def _show(run: DemoRun, console: Console) -> None:
     progress = run.progress
-    shown = before = 0
+    shown = 0
+    before = 0
     with (
         Live(console=console, auto_refresh=False) if console.is_terminal else contextlib.nullcontext() as live
     ):

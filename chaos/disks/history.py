@@ -35,13 +35,14 @@ from kraft.server.broker import broker
 from kraft.server.broker.disks import dirty_ranges, disk_waits, log_directories
 from replication.fetches import streams
 
-SLOW, SYNCS, WRITE_BACKS, WRITES, READS = TRIALS = (
+TRIALS = (
     "busy-disk",
     "hanging-syncs",
     "hanging-write-backs",
     "hanging-writes",
     "hanging-reads",
 )
+SLOW, SYNCS, WRITE_BACKS, WRITES, READS = TRIALS
 FAULTS = {"slow-disk": 1.0, "kill": 3.0, "power-cut": 4.0, "leave": 4.0, "elect": 2.0, "failed-sync": 4.0}
 """Mean seconds between two faults of a kind. Each kind is in half of the histories."""
 SHORTER = 0.15
@@ -50,11 +51,14 @@ SESSION = 3.0
 LEEWAY = 0.1
 """Seconds until the first operation hangs, and for the controller's commit."""
 HANG = 6.0
-PIECE, PIECE_TAKES = 4096, 0.1
+PIECE = 4096
+PIECE_TAKES = 0.1
 """A slow disk writes these bytes in these seconds."""
 SOLE = "sole"
 """A topic with an unreplicated partition on each broker, in half of the histories."""
-CREATOR, BULK_WRITER, TRIAL_CLIENT = 50, 51, 52
+CREATOR = 50
+BULK_WRITER = 51
+TRIAL_CLIENT = 52
 
 _SCALED = (
     *((module, "PIECE", PIECE) for module in (dirty_ranges, disk_waits)),
@@ -78,7 +82,8 @@ class DiskHistory(ClusterHistory):
     storage_class = CachedStorage
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
-        rng = self._rng = plan.chance("disks")
+        rng = plan.chance("disks")
+        self._rng = rng
         named: Any = plan.scenario.rates.get("harms")
         self._trial: str = rng.choice(named or TRIALS)
         shape = {
@@ -149,7 +154,8 @@ class DiskHistory(ClusterHistory):
         return self._machines[self._rng.randint(1, self._shape.brokers)]
 
     def _try_slow(self, victim: Machine, prober: Prober, seconds: float) -> None:
-        storage, before = _storage_of(victim), self.image.topics
+        storage = _storage_of(victim)
+        before = self.image.topics
         storage.clean()
         victim.disk.conditions.stall = PIECE_TAKES
         self._run_for(seconds)
@@ -190,7 +196,8 @@ class DiskHistory(ClusterHistory):
     def _hang_a_write(self, storage: CachedStorage, loop: ProcessLoop) -> float:
         """Run until a write hangs, which may follow some write-backs. Returns the hang's earliest end."""
         storage.hang_next_write(loop, HANG)
-        deadline, step = self.simulator.now + SESSION, LEEWAY / 10
+        deadline = self.simulator.now + SESSION
+        step = LEEWAY / 10
         while storage.awaits_write:
             if self.simulator.now > deadline:
                 raise ViolationError("a busy disk takes no write")

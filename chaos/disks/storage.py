@@ -45,7 +45,8 @@ class CachedStorage(PowerLossStorage):
             self._dirty[path] = self._dirty.get(path, 0) + len(data)
             self.most_dirty = max(self.most_dirty, sum(self._dirty.values()))
             if self._hang is not None:
-                (loop, seconds), self._hang = self._hang, None
+                (loop, seconds) = self._hang
+                self._hang = None
                 loop.work(seconds)
 
     def sync(self, path: str, inode: Any) -> None:

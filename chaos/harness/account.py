@@ -21,7 +21,8 @@ SEVERAL = "several"
 
 def run_record(run: Run, judgement: Judgement) -> RunRecord:
     """Build the record of a complete or interrupted run."""
-    options, scene = run.options, run.scene
+    options = run.options
+    scene = run.scene
     record = RunRecord(
         title=f"{options.controllers}+{options.brokers} nodes under {', '.join(options.nemeses)}",
         seed=options.seed,

@@ -132,7 +132,8 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
     duration_text = usual if text.duration is None else text.duration
     duration = parse_duration(duration_text)
     seed = parse_seed(text.seed)
-    store, workloads = parse_store(text.store), parse_workloads(text.workload)
+    store = parse_store(text.store)
+    workloads = parse_workloads(text.workload)
     nemeses = choose(text.nemesis, controllers, brokers, store, workloads)
     records = int(duration * RECORDS_A_SECOND) if records is None else records
     command = (

@@ -82,7 +82,8 @@ def parse_nodes(text: str) -> tuple[int, int]:
     match = re.fullmatch(r"(\d{1,4})\+(\d{1,4})", text.strip(), re.ASCII)
     if match is None:
         raise OptionError(f"--nodes {text}: is not CONTROLLERS+BROKERS. Write it like 3+3.")
-    controllers, brokers = int(match[1]), int(match[2])
+    controllers = int(match[1])
+    brokers = int(match[2])
     if not 1 <= controllers <= MAX_NODES or not 1 <= brokers <= MAX_NODES:
         raise OptionError(
             f"--nodes {text}: a cluster has 1 to {MAX_NODES} controllers and 1 to {MAX_NODES} brokers. "

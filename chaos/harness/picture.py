@@ -40,7 +40,8 @@ class Scene:
 def failovers(scene: Scene) -> int:
     """Number of faults that caused a leader or controller failover. No election counts for two faults."""
     faults = scene.schedule.faults
-    beginnings, causes = [fault.began for fault in faults], set()
+    beginnings = [fault.began for fault in faults]
+    causes = set()
     for election in scene.watcher.elections:
         if (index := bisect_right(beginnings, election.at) - 1) >= 0:
             recovered = faults[index].recovered

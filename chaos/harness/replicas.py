@@ -44,12 +44,17 @@ def _content(directory: Path) -> Iterator[bytes]:
 
 
 def _first_difference(one: Iterator[bytes], other: Iterator[bytes]) -> int | None:
-    position, left, right = 0, b"", b""
+    position = 0
+    left = b""
+    right = b""
     while True:
-        left, right = left or next(one, b""), right or next(other, b"")
+        left = left or next(one, b"")
+        right = right or next(other, b"")
         size = min(len(left), len(right))
         if not size:
             return None if left == right else position
         if left[:size] != right[:size]:
             return position + next(at for at in range(size) if left[at] != right[at])
-        position, left, right = position + size, left[size:], right[size:]
+        position = position + size
+        left = left[size:]
+        right = right[size:]

@@ -132,8 +132,10 @@ class Run:
                     await self._act(scene, crew, people, client)
             finally:
                 self.ended = time.monotonic()
-                self.journals, self.replaced = crew.journals, crew.replaced
-                self.needless_failovers, self.starved = stage.needless_failovers, stage.starved
+                self.journals = crew.journals
+                self.replaced = crew.replaced
+                self.needless_failovers = stage.needless_failovers
+                self.starved = stage.starved
                 self.tracebacks = _tracebacks(nodes)
 
     async def _act(self, scene: Scene, crew: Crew, people: Cast, client: ClusterClient) -> None:
@@ -180,7 +182,8 @@ class Run:
         self.differing = await asyncio.to_thread(differing, stage.nodes.plan, people.topics)
 
     def _cluster(self, plan: ClusterPlan, bucket: RunBucket | None) -> LocalCluster:
-        spawn, secure = spawn_program if bucket is None else bucket.spawn, self.options.secure
+        spawn = spawn_program if bucket is None else bucket.spawn
+        secure = self.options.secure
         return LocalCluster(plan, self._settings(), self._program(plan), spawn=spawn, secure=secure)
 
     def _program(self, plan: ClusterPlan) -> Callable[[NodePlan], Sequence[str]]:
@@ -213,7 +216,8 @@ class Run:
             yield None
 
     def _settings(self) -> dict[str, str]:
-        factor, in_sync = str(self.options.replication_factor), str(self.options.min_insync_replicas)
+        factor = str(self.options.replication_factor)
+        in_sync = str(self.options.min_insync_replicas)
         flushed = {"log.flush.interval.messages": "1"} if PowerLoss.name in self.options.nemeses else {}
         between = {"metadata.log.max.record.bytes.between.snapshots": str(SNAPSHOT_BYTES)}
         return {
@@ -255,7 +259,9 @@ class Run:
             await asyncio.gather(watching, showing, return_exceptions=True)
 
     async def _show(self, scene: Scene, crew: Crew) -> None:
-        console, printed, polls = self.console, 0, 0
+        console = self.console
+        printed = 0
+        polls = 0
         live = Live(console=console, auto_refresh=False) if console.is_terminal else None
         with live or contextlib.nullcontext():
             while True:

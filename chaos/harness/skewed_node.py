@@ -29,7 +29,8 @@ def skewed(path: Path) -> tuple[Callable[[], float], Callable[[], int]]:
     """`time.time` and `time.time_ns` with the offset in `path`; raises OSError."""
     with open(path, "rb") as file:
         offset = posix.mmap.mmap(file.fileno(), OFFSET.size, prot=posix.mmap.PROT_READ)
-    true_time, true_time_ns = time.time, time.time_ns
+    true_time = time.time
+    true_time_ns = time.time_ns
 
     def seconds() -> float:
         return true_time() + float(OFFSET.unpack_from(offset)[0])

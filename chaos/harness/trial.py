@@ -28,7 +28,9 @@ from chaos.judge.lost_times import after_restores
 from chaos.report.writing import require_drawing, write_report
 from kraft.process.printable import printable
 
-HELD, FAILED, INTERRUPTED = 0, 1, 130
+HELD = 0
+FAILED = 1
+INTERRUPTED = 130
 
 
 def run_chaos(options: HarnessOptions, console: Console) -> int:
@@ -56,7 +58,9 @@ def _tried(run: Run, interruptions: Interruptions) -> int:
     try:
         judgement = judge(run, interruptions)
     except InterruptedRun:
-        run.failure, status, judgement = "interrupted", INTERRUPTED, check(())
+        run.failure = "interrupted"
+        status = INTERRUPTED
+        judgement = check(())
     html, _ = write_report(run_record(run, judgement), options.out)
     for line in [*verdict_lines(run, judgement), f"report: {html}"]:
         run.console.print(printable(line, keep="\n"), highlight=False, markup=False, soft_wrap=True)

@@ -17,7 +17,9 @@ def percentiles(latencies: Iterable[tuple[float, int]], *shares: float) -> list[
     """Latency in seconds at each quantile (0 to 1); zeros if there are no records."""
     ordered = sorted(latencies)
     total = sum(count for _, count in ordered)
-    found, passed, index = [], 0, 0
+    found = []
+    passed = 0
+    index = 0
     for share in shares:
         while index < len(ordered) and passed + ordered[index][1] < share * total:
             passed += ordered[index][1]
@@ -28,7 +30,8 @@ def percentiles(latencies: Iterable[tuple[float, int]], *shares: float) -> list[
 
 def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
     """Yield the figures, the problems and the verdict."""
-    scene, totals = run.scene, judgement.totals
+    scene = run.scene
+    totals = judgement.totals
     if run.failure is not None and not totals.sent:
         yield _verdict(run, judgement)
         return
@@ -61,7 +64,8 @@ def _by_library(run: Run, scene: Scene) -> Iterator[str]:
     """Summarise by library. A client's name ends with its library and an optional number."""
     for library in run.options.libraries:
         counts = [each for name, each in scene.observations.clients.items() if library in name.split("-")]
-        acknowledged, read = sum(each.acknowledged for each in counts), sum(each.read for each in counts)
+        acknowledged = sum(each.acknowledged for each in counts)
+        read = sum(each.read for each in counts)
         yield f"  {library:<14}{acknowledged:>12,} acknowledged {read:>12,} read"
 
 

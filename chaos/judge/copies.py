@@ -60,7 +60,8 @@ class Copies:
 
     def _was_shown(self, slot: int) -> bool:
         """Whether a consumer read the copy as committed, regardless of the producer's outcome."""
-        number, seen = self._ledger.transaction[slot], self._ledger.seen[slot]
+        number = self._ledger.transaction[slot]
+        seen = self._ledger.seen[slot]
         if number == NO_TRANSACTION:
             return bool(seen) and not self._is_aborted(slot)
         return bool(seen & READ_AS_COMMITTED) and self._transactions.get(number).committed

@@ -17,7 +17,8 @@ def strongly_connected(edges: Mapping[int, Sequence[int]]) -> list[list[int]]:
         if root in order:
             continue
         path: list[tuple[int, Iterator[int]]] = [(root, iter(edges[root]))]
-        order[root] = lowest[root] = len(order)
+        order[root] = len(order)
+        lowest[root] = order[root]
         pending.append(root)
         while path:
             node, successors = path[-1]
@@ -33,7 +34,8 @@ def strongly_connected(edges: Mapping[int, Sequence[int]]) -> list[list[int]]:
                     if len(circle) > 1:
                         circles.append(circle)
             elif successor not in order:
-                order[successor] = lowest[successor] = len(order)
+                order[successor] = len(order)
+                lowest[successor] = order[successor]
                 pending.append(successor)
                 path.append((successor, iter(edges.get(successor, ()))))
             elif lowest[successor] != DONE:

@@ -65,7 +65,8 @@ class JudgedTask:
         attempt = next((each for each in self.attempts if each.session is session and each.at == inf), None)
         if attempt is None:
             raise ValueError(f"{session.client} got a response to an acknowledgement that was not sent")
-        attempt.at, attempt.outcome = at, outcome
+        attempt.at = at
+        attempt.outcome = outcome
         attempt.delivery = next((each for each in reversed(self.deliveries) if each.session is session), None)
 
     def anomalies(self, queue: QueueDeclared, *, is_drained: bool) -> Iterator[tuple[Anomaly, str]]:

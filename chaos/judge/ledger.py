@@ -94,7 +94,8 @@ class JudgedPartitions:
         """Return the partition, creating it on first use."""
         partition = self._all.get((topic, index))
         if partition is None:
-            partition = self._all[topic, index] = JudgedPartition(topic, index, len(self._all))
+            partition = JudgedPartition(topic, index, len(self._all))
+            self._all[topic, index] = partition
             partition.compacted = topic in self._compacted
         return partition
 
@@ -153,7 +154,8 @@ class Ledger:
         self.numbers.append(record)
         stream = self._stream_of.get((client, topic, index))
         if stream is None:
-            stream = self._stream_of[client, topic, index] = len(self.streams)
+            stream = len(self.streams)
+            self._stream_of[client, topic, index] = stream
             self.streams.append(Stream(client, self._partitions.get(topic, index)))
         self.stream.append(stream)
         self.keys.append(key)
@@ -184,7 +186,8 @@ class Ledger:
         slots = [self._settle(client, record, ACKNOWLEDGED) for record in records]
         if slots and base_offset is not None and base_offset >= 0:
             partition = self.streams[self.stream[slots[0]]].partition
-            known, holders = self.offsets, partition.slots
+            known = self.offsets
+            holders = partition.slots
             for offset, slot in enumerate(slots, base_offset):
                 if known[slot] == NOWHERE and offset not in holders:
                     known[slot] = offset

@@ -71,12 +71,14 @@ class PollOrder:
         position = self._positions[poll.client]
         polled: set[int] = set()
         for run in runs:
-            number, offsets = run.partition.number, run.offsets
+            number = run.partition.number
+            offsets = run.offsets
             before = position.offsets.get(number)
             internal = number in polled
             polled.add(number)
             if before is None:
-                before, internal = offsets[0] - 1, True
+                before = offsets[0] - 1
+                internal = True
             if list(offsets) != list(range(before + 1, before + 1 + len(offsets))):
                 self._check_offsets(poll, run, before, internal)
             position.offsets[number] = offsets[-1]
@@ -91,14 +93,16 @@ class PollOrder:
                 self._findings.note(kind, text, poll.client, offset, run.partition, before, poll.at)
             elif offset != before + 1:
                 self._keep(poll, run.partition, before, offset, internal)
-            before, internal = offset, True
+            before = offset
+            internal = True
 
     def _keep(
         self, poll: Polled, partition: JudgedPartition, after: int, before: int, internal: bool
     ) -> None:
         gaps = self._gaps.get(partition.number)
         if gaps is None:
-            gaps = self._gaps[partition.number] = _Gaps()
+            gaps = _Gaps()
+            self._gaps[partition.number] = gaps
         gaps.after.append(after)
         gaps.before.append(before)
         gaps.clients.append(self._positions[poll.client].number)

@@ -34,7 +34,8 @@ class ProducerHistory:
         self._checker.observe(Sent(self._client, self._clock(), number, self._topic, partition, 0))
         waiting = self._waiting.get(partition)
         if waiting is None:
-            waiting = self._waiting[partition] = deque()
+            waiting = deque()
+            self._waiting[partition] = waiting
         waiting.append(number)
         return number
 

@@ -51,7 +51,8 @@ class Promises:
 
     def is_due(self, slot: int) -> bool:
         """Whether the record is guaranteed to exist and be visible to read_committed consumers."""
-        outcome, number = self._ledger.outcomes[slot], self._ledger.transaction[slot]
+        outcome = self._ledger.outcomes[slot]
+        number = self._ledger.transaction[slot]
         if number == NO_TRANSACTION or outcome == REFUSED:
             return outcome == ACKNOWLEDGED
         transaction = self._transactions.get(number)
@@ -77,7 +78,8 @@ class Promises:
 
     def _judge_shown(self, findings: Findings, slot: int) -> None:
         ledger = self._ledger
-        number, transaction = ledger.numbers[slot], ledger.transaction[slot]
+        number = ledger.numbers[slot]
+        transaction = ledger.transaction[slot]
         partition = ledger.streams[ledger.stream[slot]].partition
         if ledger.outcomes[slot] == REFUSED:
             text = "record {} was refused, and read from {} at offset {}"
@@ -89,7 +91,8 @@ class Promises:
 
     def _judge_missing(self, findings: Findings, slot: int) -> None:
         ledger = self._ledger
-        stream, offset = ledger.streams[ledger.stream[slot]], ledger.offsets[slot]
+        stream = ledger.streams[ledger.stream[slot]]
+        offset = ledger.offsets[slot]
         partition = stream.partition
         if self.may_be_gone(partition, slot, offset):
             return
@@ -116,7 +119,8 @@ class Promises:
     def _was_passed(self, partition: JudgedPartition, offset: int) -> bool:
         passed = self._passed.get(partition.number)
         if passed is None:
-            passed = self._passed[partition.number] = self._polls.passed(partition)
+            passed = self._polls.passed(partition)
+            self._passed[partition.number] = passed
         nearest = bisect_right(passed, (offset, -1)) - 1
         return nearest >= 0 and passed[nearest][0] < offset < passed[nearest][1]
 
@@ -133,7 +137,8 @@ class Promises:
             return True
         newest = self._newest.get(partition.number)
         if newest is None:
-            newest = self._newest[partition.number] = self._newest_of_keys(partition)
+            newest = self._newest_of_keys(partition)
+            self._newest[partition.number] = newest
         return offset < newest.get(self._ledger.keys[slot], NOWHERE)
 
     def _newest_of_keys(self, partition: JudgedPartition) -> dict[int, int]:

@@ -76,7 +76,8 @@ class JudgedTransactions:
         """Return transaction `number`, creating it on first use."""
         found = self._all.get(number)
         if found is None:
-            found = self._all[number] = JudgedTransaction()
+            found = JudgedTransaction()
+            self._all[number] = found
         return found
 
     def began(self, number: int, client: str) -> None:

@@ -30,7 +30,8 @@ from kraft.testing.virtual.simulation import FaultKind, Simulation, SimulationOp
 from logstore.disk.files import LOG, path_of
 from metadata.image import SHARE_GROUP_STATE
 
-LOST_END, LOST_STATE, ROTTEN_BATCH, LOST_CLUSTER = LOSSES = ("end", "state", "batch", "cluster")
+LOSSES = ("end", "state", "batch", "cluster")
+LOST_END, LOST_STATE, ROTTEN_BATCH, LOST_CLUSTER = LOSSES
 """The end of the tasks' log on all replicas; the queue's state; a batch of the only replica; all disks."""
 COMPANIONS: Mapping[FaultKind, float] = {
     "network-split": 0.3,
@@ -58,7 +59,8 @@ class LossHistory(ApplicationHistory):
     storage_class = DamageableStorage
 
     def __init__(self, seed: int, scenario: Scenario) -> None:
-        rng = self._rng = Plan(seed).chance("loss")
+        rng = Plan(seed).chance("loss")
+        self._rng = rng
         named: Any = scenario.rates.get("harms")
         self._loss: str = rng.choice(named or LOSSES)
         faults = frozenset(kind for kind, share in COMPANIONS.items() if rng.random() < share)
@@ -70,7 +72,8 @@ class LossHistory(ApplicationHistory):
 
     async def script(self, _: Simulation) -> None:
         """Raises ViolationError for a skipped task."""
-        rng, is_rot = self._rng, self._loss == ROTTEN_BATCH
+        rng = self._rng
+        is_rot = self._loss == ROTTEN_BATCH
         await self._send_burst()
         if not is_rot:  # the workers would finish the batch first
             self.service(self._work, instances=rng.choice((1, 2)))
@@ -153,7 +156,8 @@ class LossHistory(ApplicationHistory):
 
     async def _strike_at_state_write(self) -> None:
         """Kill the tasks' leader while it loads the queue's state, so that the next leader repeats that."""
-        before, deadline = self._state_size(), self.now + 10.0
+        before = self._state_size()
+        deadline = self.now + 10.0
         while self._state_size() <= before:
             if self.now > deadline:
                 return

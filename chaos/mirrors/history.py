@@ -41,7 +41,8 @@ from chaos.simulation.trace import Trace
 from kafkawire.private import mirrors as calls
 from kraft.client.cluster import ClusterClient
 
-STANDBY, UNCLEAN, PLANNED, FORCED = STORIES = ("standby", "unclean", "planned", "forced")
+STORIES = ("standby", "unclean", "planned", "forced")
+STANDBY, UNCLEAN, PLANNED, FORCED = STORIES
 REVERSAL = "reversal"
 REVERSALS = 0.6
 """The share of the planned and forced promotions that are reversed."""

@@ -54,7 +54,8 @@ class Branch:
             return False
         original, whole = self.batches[batch.base]
         if (compacts or batch.base < start) and batch.crc != original.crc:
-            left, records = set(stored_records([content])), set(stored_records([whole]))
+            left = set(stored_records([content]))
+            records = set(stored_records([whole]))
             lacks_live_record = any(record.offset >= start for record in records - left)
             if not left <= records or (lacks_live_record and not compacts):
                 return False
@@ -90,7 +91,8 @@ class Ledger:
         """Note the leader epochs that may lack committed records."""
         self._image = new
         for topic, index, partition in new.topics.partitions():
-            name, before = (topic.name, index), old.topics.partition(topic.name, index)
+            name = (topic.name, index)
+            before = old.topics.partition(topic.name, index)
             if topic.mirrored is not None and index in topic.mirrored.cuts:
                 self._fork_epochs[name].add(topic.mirrored.cut_epoch)
             if name in self.unclean and partition.recovering and before is not None and not before.has_leader:

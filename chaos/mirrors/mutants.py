@@ -23,8 +23,12 @@ from replication.mirrors.partition_copy import PartitionCopy
 from replication.mirrors.stopping import append_stop_markers
 from replication.partition import LocalReplica
 
-_init, _answered, _request_start = PartitionCopy.__init__, PartitionCopy.answered, Log.request_start
-_ranges, _copy, _close = MirrorContext.ranges, GroupSurvey._copy, SourceCluster.close
+_init = PartitionCopy.__init__
+_answered = PartitionCopy.answered
+_request_start = Log.request_start
+_ranges = MirrorContext.ranges
+_copy = GroupSurvey._copy
+_close = SourceCluster.close
 
 
 def _start_at_the_resumed_offset(self: PartitionCopy, replica: LocalReplica, *args: Any) -> None:

@@ -160,10 +160,12 @@ class Mender(SideClient):
 
     def _truncations(self, name: PartitionName) -> Mapping[ProblemKind, int]:
         """The problems that a partition has, each with the offset of its remedy."""
-        source, ours = self._source.ledger, self.side.ledger.branches[name][-1]
+        source = self._source.ledger
+        ours = self.side.ledger.branches[name][-1]
         offsets: dict[ProblemKind, int] = {}
         if name in source.unclean:
-            theirs, start = source.branches[name][-1], self.side.ledger.starts[name]
+            theirs = source.branches[name][-1]
+            start = self.side.ledger.starts[name]
             lost = (
                 base
                 for base, batch in ours.batches.items()

@@ -85,7 +85,8 @@ class PrefixWatch:
         if replica.topic in INTERNAL_TOPICS:
             return
         side, source = self._sides[replica.local_id]
-        name, start = (replica.topic, replica.index), replica.log.start_offset
+        name = (replica.topic, replica.index)
+        start = replica.log.start_offset
         state = side.image.topics.by_name[replica.topic].mirrored
         if start > side.ledger.starts[name]:
             side.trace.detail("start {} {}", start, replica)
@@ -99,11 +100,15 @@ class PrefixWatch:
             self._check_prefix(replica, state, source)
 
     def _check_prefix(self, replica: LocalReplica, state: MirroredTopicRecord, source: Side) -> None:
-        log, name = replica.log, (replica.topic, replica.index)
-        known, checked = source.ledger.branches[name], self._checked.get(replica)
+        log = replica.log
+        name = (replica.topic, replica.index)
+        known = source.ledger.branches[name]
+        checked = self._checked.get(replica)
         if checked is None or checked.known != len(known):
             checked = _Checked(0, known, len(known))
-        offset, branches, compacts = max(checked.end, log.start_offset), checked.branches, log.config.compacts
+        offset = max(checked.end, log.start_offset)
+        branches = checked.branches
+        compacts = log.config.compacts
         # A copy gets its source's log start only after it has committed that far. Until then, it already
         # lacks the records that the source has erased.
         deleted_to = max(log.start_offset, source.ledger.starts[name])

@@ -106,7 +106,8 @@ class Side(WatchedCluster):
     """A cluster of one controller, and three or four brokers. Side 0 is the first source."""
 
     def __init__(self, number: int, plan: Plan, streams: Streams, trace: Trace) -> None:
-        plan, simulator = replace(plan, seed=2 * plan.seed + number), streams.simulator
+        plan = replace(plan, seed=2 * plan.seed + number)
+        simulator = streams.simulator
         shape, self.rates = _draw(plan)
         trace.note(shape, self.rates)
         self.brokers = tuple(range(number * IDS + 1, number * IDS + 1 + shape.brokers))

@@ -16,8 +16,10 @@ def unsettled(side: Side) -> Iterator[str]:
     if not side.serves():
         yield "a broker does not serve"
     for name in side.partitions():
-        topic, replicas = side.image.topics.by_name[name[0]], list(side.replicas(name))
-        partition, end = topic.partitions[name[1]], side.ledger.end(name)
+        topic = side.image.topics.by_name[name[0]]
+        replicas = list(side.replicas(name))
+        partition = topic.partitions[name[1]]
+        end = side.ledger.end(name)
         if not len(partition.isr) == len(partition.replicas) == len(replicas) or partition.removing:
             yield f"{name} is not in sync: {partition}"
         may_hang = topic.is_read_only or name in side.ledger.unclean  # KAFKA-20716
@@ -51,7 +53,8 @@ def uncopied(copy: Side, source: Side) -> Iterator[str]:
                 yield f"a transaction hangs in {replica!r}"
     for key, offset in source.ledger.offsets.items():
         log = next(copy.replicas((key.topic, key.partition))).log
-        expected, found = max(log.start_offset, min(offset, log.end_offset)), copy.ledger.offsets.get(key)
+        expected = max(log.start_offset, min(offset, log.end_offset))
+        found = copy.ledger.offsets.get(key)
         if key not in copy.ledger.moved and found != expected:
             yield f"{key} is {found} at the copy, and not {expected}"
 
@@ -69,7 +72,8 @@ def wrong_answers(side: Side, origin: Side) -> Iterator[str]:
     for name in side.partitions():
         visible = origin.ledger.branches[name][-1].visible()
         for replica in side.replicas(name):
-            start, end = replica.log.start_offset, replica.log.last_stable_offset(replica.high_watermark)
+            start = replica.log.start_offset
+            end = replica.log.last_stable_offset(replica.high_watermark)
             found = [
                 record
                 for record in stored_records(read_committed(replica, start, end, 1000))

@@ -31,7 +31,8 @@ IDLE = 1
 """The partition of `TOPIC` that gets one batch on each side."""
 BATCH = 4
 """Records of each batch. Equal sizes give colliding producers equal sequences."""
-CURRENT, LAGGING, MOVING = GROUPS = ("current", "lagging", "moving")
+GROUPS = ("current", "lagging", "moving")
+CURRENT, LAGGING, MOVING = GROUPS
 
 
 async def create_topics(cluster: ClusterClient) -> None:
@@ -105,7 +106,8 @@ class TransactionWriter(BatchWriter):
             await producer.init()
             while not self.stopping.is_set():
                 producer.begin()
-                values, commits = await self._send(producer, self._busy()), self.rng.random() < 0.6
+                values = await self._send(producer, self._busy())
+                commits = self.rng.random() < 0.6
                 await self.sleep_until(self.now + self.rng.expovariate(1.0))
                 await (producer.commit() if commits else producer.abort())
                 self._promises.update(dict.fromkeys(values, commits))

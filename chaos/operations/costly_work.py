@@ -39,7 +39,8 @@ class _CallMeter:
             callback(*args)
         finally:
             sys.setprofile(None)
-            calls, self._calls = self._calls, 0
+            calls = self._calls
+            self._calls = 0
             # The host's loop runs the disks and the network. If it were blocked, nothing could wake it.
             if calls > FREE and loop is not loop.simulator.host:
                 loop.work(calls * self._seconds)

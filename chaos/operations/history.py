@@ -96,7 +96,8 @@ class OperationsHistory(ClusterHistory):
 
     def _start_with_strange_controllers(self) -> None:
         """Start brokers against controllers that know none of their topics, or are empty."""
-        strangers, begin_anew = dict(self._before_topics), self._rng.random() < 0.5
+        strangers = dict(self._before_topics)
+        begin_anew = self._rng.random() < 0.5
         if begin_anew:
             strangers = {node_id: {} for node_id in strangers}
         self._stop(self._machines.values())

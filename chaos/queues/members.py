@@ -31,7 +31,8 @@ INQUIRY_TIMEOUT = 3.0
 CLOSE_TIMEOUT = 3.0
 GIVEN_BACK = 0.05
 """Fraction of the deliveries that an ordinary worker gives back."""
-SLOTS, PREFETCHED = 4, 8
+SLOTS = 4
+PREFETCHED = 8
 """The tasks that a careful worker runs at once, and the further tasks that this worker holds."""
 
 
@@ -48,7 +49,8 @@ def outcome_for(delivery: Delivery, rng: random.Random) -> Outcome:
 
 async def work(cluster: TappedCluster, rng: random.Random, is_stopped: Callable[[], bool]) -> None:
     """Take tasks as a member of the group, and watch the start offsets. Raises the member's KafkaError."""
-    loop, lock = asyncio.get_running_loop(), cluster.witness.queue.lock
+    loop = asyncio.get_running_loop()
+    lock = cluster.witness.queue.lock
 
     def begin(member: ShareMember, delivery: Delivery) -> None:
         outcome = Outcome.GIVE_BACK if rng.random() < GIVEN_BACK else outcome_for(delivery, rng)
@@ -80,7 +82,8 @@ class _CarefulWorker:
 
     async def run(self, seconds: float, is_stopped: Callable[[], bool]) -> None:
         """Work for about `seconds`, then stop gracefully."""
-        now, patience = self._cluster.witness.now, self._cluster.witness.queue.lock
+        now = self._cluster.witness.now
+        patience = self._cluster.witness.queue.lock
         end = now() + seconds
         async with _membership(self._cluster, self._rng, SLOTS + PREFETCHED, self._take, patience) as starts:
             member = starts.member
@@ -187,7 +190,8 @@ async def _membership(
     options = ShareOptions(queue.group, max_wait=FETCH_WAIT)
     member = ShareMember(cluster, options, on_records, lambda *_: None, lambda _: None)
     member_id = f"{CLAIMER_PREFIX}{rng.getrandbits(64):x}"  # a seed repeats no UUID
-    member.member_id = member._membership.member_id = member_id
+    member.member_id = member_id
+    member._membership.member_id = member_id
     member.subscribe([queue.topic])
     starts = _Starts(cluster, member)
     try:
@@ -205,7 +209,8 @@ async def _read_dead_letters(cluster: TappedCluster, consumer: Consumer) -> None
     end = (await consumer.offsets([partition], LATEST))[partition]
     consumer.assign({partition: 0})
     while consumer.positions[partition] < end:
-        reads, counts = [], []
+        reads = []
+        counts = []
         for dead_letter in (record for each in await consumer.poll() for record in each.records):
             facts = {
                 name.removeprefix(DEAD_LETTER_PREFIX): (text or b"").decode()

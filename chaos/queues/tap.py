@@ -82,7 +82,8 @@ class Tap:
     def send(self, key: ApiKey, request: Any) -> asyncio.Future[Any]:
         """Send a ShareFetch or a ShareAcknowledge."""
         self._collect()
-        began, acknowledgements = self._witness.now(), list(self._acknowledgements(request))
+        began = self._witness.now()
+        acknowledgements = list(self._acknowledgements(request))
         for each in acknowledgements:
             self._witness.note(each)
         response = self.connection.send(key, request)
@@ -97,10 +98,8 @@ class Tap:
                 (kind,) = batch.acknowledge_types
                 if (verdict := _VERDICTS.get(kind)) is not None:
                     offsets = tuple(range(batch.first_offset, batch.last_offset + 1))
-                    index, verdict = (
-                        part.partition_index,
-                        Verdict.GIVE_BACK if batch.is_given_back else verdict,
-                    )
+                    index = part.partition_index
+                    verdict = Verdict.GIVE_BACK if batch.is_given_back else verdict
                     yield Acknowledging(client, now(), queue.group, self.session, index, offsets, verdict)
 
     def _collect(self, _: object = None) -> None:

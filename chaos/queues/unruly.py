@@ -46,7 +46,8 @@ async def misbehave(
     habits: Mapping[str, int] = HABITS,
 ) -> None:
     """Run one share session after the other."""
-    queue, purpose = cluster.witness.queue, cluster.new_purpose("unruly")
+    queue = cluster.witness.queue
+    purpose = cluster.new_purpose("unruly")
     while not is_stopped():
         index = rng.randrange(queue.partitions)
         with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
@@ -71,11 +72,13 @@ class _Session:
         self._epoch = -1
 
     async def run(self, is_stopped: Callable[[], bool], habits: Mapping[str, int]) -> None:
-        rng, lock = self._rng, self._witness.queue.lock
+        rng = self._rng
+        lock = self._witness.queue.lock
         self._epoch = await self._leader_epoch()
         unsent: Acknowledgements = {}
         while not is_stopped():
-            acquired, unsent = await self._fetch(unsent), {}
+            acquired = await self._fetch(unsent)
+            unsent = {}
             (habit,) = rng.choices(list(habits), list(habits.values()))
             if habit == "close":
                 await self._call(ApiKey.SHARE_ACKNOWLEDGE, self._requests.close())

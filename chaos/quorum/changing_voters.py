@@ -89,7 +89,8 @@ class ChangingVoters:
                     self._request(node, driver)
 
     def _request(self, node: SimulatedNode, driver: QuorumDriver) -> None:
-        rng, voters = self.context.rng, driver.voters
+        rng = self.context.rng
+        voters = driver.voters
         learners = [Voter(each.node_id, each.directory_id) for each in driver.status().learners]
         if learners and rng.random() < 0.7:
             chosen = rng.choice(learners)
@@ -123,7 +124,8 @@ class ChangingVoters:
 
     def lose_disk(self) -> None:
         """Replace a node's disk, remove its journal, or flip a bit in one of its files."""
-        rng, running = self.context.rng, self._running()
+        rng = self.context.rng
+        running = self._running()
         if not running or not self.is_dynamic():
             return
         node, driver = rng.choice(running)

@@ -47,7 +47,8 @@ class HardCases:
 
     def after_event(self, node_id: int, driver: QuorumDriver) -> None:
         """Look at a running node after an event."""
-        log = self._logs[node_id] = driver.log
+        log = driver.log
+        self._logs[node_id] = log
         term = driver.leading_term
         if term is None:
             return
@@ -76,7 +77,9 @@ class HardCases:
 
     def _old_entry_on_majority(self, leader: QuorumDriver, term: int) -> tuple[int, int] | None:
         """The last such entry that no leader has committed: figure 8 (c) of the Raft paper."""
-        log, voters, found = leader.log, leader.voters, None
+        log = leader.log
+        voters = leader.voters
+        found = None
         for index in range(max(self._committed, log.first_index) + 1, log.last_index + 1):
             entry = index, log.term_at(index)
             if entry[1] == term:

@@ -82,8 +82,10 @@ class QuorumInvariants:
         """The invariants of a quorum that continues from `survivor`, whose disk has `stored` records."""
         kept = min(self._positions[survivor], stored)
         recovered = QuorumInvariants(first_number=1 << 32)
-        recovered.trace, recovered.acknowledged = self.trace, self.acknowledged
-        recovered._truth, recovered._checksums = self._truth[:kept], self._checksums[: kept + 1]
+        recovered.trace = self.trace
+        recovered.acknowledged = self.acknowledged
+        recovered._truth = self._truth[:kept]
+        recovered._checksums = self._checksums[: kept + 1]
         return recovered
 
     # Proposals and their outcomes.
@@ -92,7 +94,8 @@ class QuorumInvariants:
         """Create a proposal of unique records."""
         self._number += 1
         records = tuple(_RECORD.pack(self._number, term, offset, i) for i in range(count))
-        proposal = self._open[self._number] = TracedProposal(self._number, node_id, term, offset, records)
+        proposal = TracedProposal(self._number, node_id, term, offset, records)
+        self._open[self._number] = proposal
         return proposal
 
     def answered(self, number: int, outcome: ProposalOutcome) -> None:
@@ -202,7 +205,9 @@ class QuorumInvariants:
 
         Runs a thousand times per history, so messages are formatted only on failure.
         """
-        term, log, applied = driver.leading_term, driver.log, driver.applied_index
+        term = driver.leading_term
+        log = driver.log
+        applied = driver.applied_index
         if term is not None:
             known = self._leaders.setdefault(term, node_id)
             if known != node_id:

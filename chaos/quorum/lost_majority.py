@@ -30,10 +30,12 @@ class LostMajority:
 
     def recover(self) -> QuorumContext:
         """Recover, and require every other node to stop and to return empty. Returns the new context."""
-        context, network = self._context, self._context.network
+        context = self._context
+        network = self._context.network
         survivor = context.rng.choice([node for node in self._nodes if node.next_offset])
         assert survivor.driver is not None
-        own, others = survivor.driver.own, [node for node in self._nodes if node is not survivor]
+        own = survivor.driver.own
+        others = [node for node in self._nodes if node is not survivor]
         survivor.crash(power_lost=context.rng.random() < 0.5)
         try:
             plan = plan_recovery(survivor.storage, DIRECTORY, own, {})
@@ -42,7 +44,8 @@ class LostMajority:
             return context
         recover(survivor.storage, DIRECTORY, plan, EPOCH_MS)
         invariants = context.invariants.after_recovery(own.node_id, plan.next_offset)
-        recovered = survivor.context = replace(context, invariants=invariants)
+        recovered = replace(context, invariants=invariants)
+        survivor.context = recovered
         by_id = {node.node_id: node for node in self._nodes}
         network.on_send = lambda sender, *rest: by_id[sender].context.invariants.sent(sender, *rest)
         for other in others:

@@ -64,7 +64,8 @@ class Mistakes:
         network = self._context.network
         context = replace(self._context, invariants=QuorumInvariants(first_number=1 << 32))
         strangers = [SimulatedNode(context, QuorumConfig(each, voters), DiskConditions()) for each in empty]
-        watched, network.on_send = network.on_send, lambda *_: None  # strangers vote under the same ids
+        watched = network.on_send
+        network.on_send = lambda *_: None  # strangers vote under the same ids
         for stranger in strangers:
             stranger.start()
         self._work(strangers, 2.5)

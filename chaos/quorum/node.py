@@ -122,13 +122,15 @@ class SimulatedNode:
 
     def start(self, voters: tuple[int, ...] | None = None) -> None:
         """Recover from the disk, and join the network. `voters` replaces the configured voters once."""
-        context, (host, port) = self.context, self.context.address_of(self.node_id)
+        context = self.context
+        (host, port) = self.context.address_of(self.node_id)
         config = replace(self._config, voters=voters or self._config.voters, host=host, port=port)
         store, self.repair = open_store(
             self.storage, DIRECTORY, config, int(context.scheduler.time()), context.rng
         )
         context.invariants.restarted(self.node_id)
-        links = self._links = SimulatedLinks(context, self.node_id, self._link_changed)
+        links = SimulatedLinks(context, self.node_id, self._link_changed)
+        self._links = links
         events = DriverEvents(
             listener=self,
             on_reschedule=lambda: self._arm(driver),
@@ -140,7 +142,8 @@ class SimulatedNode:
         driver: QuorumDriver = QuorumDriver(
             config, store, events, links, _DiskOf(self), context.scheduler.time, context.rng
         )
-        self.driver, self.is_superseded = driver, False
+        self.driver = driver
+        self.is_superseded = False
         if not driver.voters.is_dynamic:
             driver.suggest({voter: context.address_of(voter) for voter in config.voters})
         links.follow(driver.addresses)
@@ -161,7 +164,8 @@ class SimulatedNode:
 
     def crash(self, *, power_lost: bool) -> None:
         """Kill the process. A power loss also discards unsynced bytes."""
-        driver, self.driver = self.driver, None
+        driver = self.driver
+        self.driver = None
         self.context.network.leave(self.node_id)
         self._mailbox.clear()
         self.paused = False
@@ -178,7 +182,8 @@ class SimulatedNode:
     def resume(self) -> None:
         """SIGCONT: run all deferred events."""
         self.paused = False
-        waiting, self._mailbox = self._mailbox, []
+        waiting = self._mailbox
+        self._mailbox = []
         for event in waiting:
             self.do(event)
         if self.driver is not None:
@@ -273,10 +278,12 @@ class SimulatedNode:
 
         A stale proposal has an old term or a wrong offset.
         """
-        driver, rng = self.driver, self.context.rng
+        driver = self.driver
+        rng = self.context.rng
         if driver is None or self.paused:
             return
-        term, offset = driver.leadership.term, driver.next_offset
+        term = driver.leadership.term
+        offset = driver.next_offset
         if stale:
             if self.terms_led and rng.random() < 0.5:
                 term = rng.choice(self.terms_led)

@@ -29,7 +29,8 @@ class ShortTerms:
         run_until: Callable[[Callable[[], bool], float], bool],
         change_voters: Callable[[], None],
     ) -> None:
-        self._rng, self._network = context.rng, context.network
+        self._rng = context.rng
+        self._network = context.network
         self._nodes = {node.node_id: node for node in nodes}
         self._run_until = run_until
         self._change_voters = change_voters
@@ -54,9 +55,11 @@ class ShortTerms:
         return None
 
     def _end_term(self, node: SimulatedNode) -> None:
-        leader, rng = node.driver, self._rng
+        leader = node.driver
+        rng = self._rng
         assert leader is not None
-        self._term, log = leader.term, leader.log
+        self._term = leader.term
+        log = leader.log
         inherited = log.last_index
         while inherited > log.first_index and log.term_at(inherited) == self._term:
             inherited -= 1

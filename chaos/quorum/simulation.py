@@ -177,7 +177,8 @@ class QuorumHistory:
     """One seed, from an empty disk to a healed quorum."""
 
     def __init__(self, seed: int, scenario: Scenario = RANDOM) -> None:
-        rng = self._rng = random.Random(seed)
+        rng = random.Random(seed)
+        self._rng = rng
         self._events = 0
         self._heals = True
         """Whether a crashed node restarts by itself."""
@@ -190,7 +191,8 @@ class QuorumHistory:
         self._network = SimulatedNetwork(self._queue, rng, conditions)
         self.invariants = QuorumInvariants()
         self._network.on_send = self.invariants.sent
-        context = self._context = QuorumContext(self._queue, self._network, self.invariants, rng)
+        context = QuorumContext(self._queue, self._network, self.invariants, rng)
+        self._context = context
         voters = tuple(range(1, shape.voters + 1))
         rates = self._rates
         is_dynamic = rates.dynamic and not (rates.seesaw or rates.mistake)
@@ -210,7 +212,8 @@ class QuorumHistory:
         for node in self.nodes:
             node.start()
             self._clients_reach.add(node.node_id)
-        rates, changing = self._rates, self._changing
+        rates = self._rates
+        changing = self._changing
         if changing is not None:
             changing.begin()
             if self._rng.random() < 0.7:  # otherwise the quorum becomes dynamic during the faults
@@ -260,7 +263,8 @@ class QuorumHistory:
         self._chances.repeat(self._rates.propose, self._queue.time() + 3 * CONVERGENCE_TIMEOUT, self._propose)
         self._heals = False
         context = LostMajority(self._context, self.nodes, self._run_until).recover()
-        self._context, self.invariants = context, context.invariants
+        self._context = context
+        self.invariants = context.invariants
         changing.context = context
         self._converge()
 

@@ -75,10 +75,12 @@ class VoterInvariants:
     def after_event(self, node_id: int, term: int | None, applied: int) -> None:
         """Check a running node after an event. `term` is the term that the node leads, if any."""
         seen = self._seen[node_id]
-        driver, voters = seen.driver, seen.driver.voters
+        driver = seen.driver
+        voters = seen.driver.voters
         is_changed = voters is not seen.voters
         if not (is_changed or (voters.is_dynamic and (term != seen.led or applied != seen.applied))):
-            seen.applied, seen.led = applied, term
+            seen.applied = applied
+            seen.led = term
             return
         if term is not None:
             if term != seen.led:
@@ -89,8 +91,10 @@ class VoterInvariants:
                 self._check_commit(node_id, voters if driver.log.voters_index <= applied else None, seen)
         if is_changed or applied > seen.applied:
             self._check_sets(node_id, seen)
-        seen.voters, seen.voters_index = voters, driver.log.voters_index
-        seen.applied, seen.led = applied, term
+        seen.voters = voters
+        seen.voters_index = driver.log.voters_index
+        seen.applied = applied
+        seen.led = term
 
     def _check_election(self, leader: int, voters: VoterSet, term: int) -> None:
         if not voters.is_dynamic:
@@ -114,7 +118,8 @@ class VoterInvariants:
 
     def _check_commit(self, leader: int, voters: VoterSet | None, seen: _Seen) -> None:
         """The commit may be counted in the set before this event, unless it includes a later set."""
-        index, log = seen.driver.applied_index, seen.driver.log
+        index = seen.driver.applied_index
+        log = seen.driver.log
         for each in (seen.voters, seen.driver.voters) if voters is None else (voters,):
             logs = [self._drivers[voter.directory_id].log for voter in each.voters if each.is_dynamic]
             holders = sum(
@@ -128,8 +133,10 @@ class VoterInvariants:
 
     def _check_sets(self, node_id: int, seen: _Seen) -> None:
         """Check the node's two sets against its entries, and against the sets that others have committed."""
-        driver, log = seen.driver, seen.driver.log
-        applied, newest = driver.applied_index, None
+        driver = seen.driver
+        log = seen.driver.log
+        applied = driver.applied_index
+        newest = None
         for command, index, _ in log[max(0, seen.applied + 1 - log.first_index) :]:
             if (voters := decode_voters_entry(command)) is not None:
                 newest = voters

@@ -54,7 +54,8 @@ class RegistryClient(SimulatedClient):
 
     async def read(self, cluster: ClusterClient, entry: Entry, *, by_id: bool) -> bool:
         """Returns whether the registry has answered."""
-        before, by_id = entry.known, by_id and entry.id is not None
+        before = entry.known
+        by_id = by_id and entry.id is not None
         path = f"/schemas/ids/{entry.id}" if by_id else f"/subjects/{entry.subject}/versions/-1?deleted=true"
         if (body := await self.ask(cluster, RegistryRequest("GET", path))) is None:
             return False

@@ -33,7 +33,9 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
 """Like `chaos.cluster.conditions.FAULTS`."""
 SHORTER = 0.4
 """The share of a plan's length that a history takes."""
-FIRST_WRITER, FIRST_READER, LAST_READER = 40, 45, 50
+FIRST_WRITER = 40
+FIRST_READER = 45
+LAST_READER = 50
 
 
 def draw_scenario(plan: Plan) -> Scenario:
@@ -97,7 +99,8 @@ class RegistryHistory(ClusterHistory):
         return super()._settings() | COMPACTION_SETTINGS
 
     def _rare_clients(self) -> list[SimulatedClient]:
-        context, ledger = self._context, self._ledger
+        context = self._context
+        ledger = self._ledger
         self._faults.happen_now("late-metadata")  # one broker misses the creation of the topic
         return [
             *(SchemaWriter(context, FIRST_WRITER + number, ledger) for number in range(3)),

@@ -84,7 +84,8 @@ def _fetched_by_any_incarnation(
     now: float,
 ) -> EpochEnd | None:
     leader = self.leads()
-    progress, known = leader.followers.get(follower_id), leader.broker_epochs(follower_id)
+    progress = leader.followers.get(follower_id)
+    known = leader.broker_epochs(follower_id)
     latest = max(
         broker_epoch,
         progress.broker_epoch if progress is not None else -1,

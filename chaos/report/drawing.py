@@ -101,7 +101,8 @@ def draw_png(record: RunRecord, path: Path) -> None:
 
 def _draw(record: RunRecord, palette: Palette, head: float) -> Figure:
     """Draw all panels, leaving `head` inches free at the top."""
-    lanes, colours = lanes_of(record), fault_colours(record.faults)
+    lanes = lanes_of(record)
+    colours = fault_colours(record.faults)
     legend = 0.23 * -(-len(colours) // KINDS_A_ROW)
     heights = (LANE * (len(lanes) + 2) + 0.1, PANEL, PANEL)
     margins = (head + legend + 0.45, 0.62, 0.62, 0.4)

@@ -86,7 +86,8 @@ def draw_faults(axes: Axes, record: RunRecord, lanes: Sequence[str], palette: Pa
 
     The bar of fault n has the id `fault-n`.
     """
-    colours, shortest = fault_colours(record.faults), MIN_SHARE * length_of(record)
+    colours = fault_colours(record.faults)
+    shortest = MIN_SHARE * length_of(record)
     rows = {lane: row for row, lane in enumerate(lanes)}
     for number, fault in enumerate(record.faults):
         row = rows.get(fault.target, rows.get(CLUSTER, 0))
@@ -95,7 +96,8 @@ def draw_faults(axes: Axes, record: RunRecord, lanes: Sequence[str], palette: Pa
         bar = Rectangle((fault.start, row - BAR / 2), length, BAR, color=colours[fault.kind], linewidth=0)
         bar.set_gid(f"fault-{number}")
         axes.add_patch(bar)
-    elections, silence = len(lanes), len(lanes) + 1
+    elections = len(lanes)
+    silence = len(lanes) + 1
     times = [election.at for election in record.elections]
     axes.plot(times, [elections] * len(times), "|", color=palette.ink, markersize=9, markeredgewidth=1.2)
     windows = [(each.start, max(each.end - each.start, shortest / 3)) for each in record.unavailable]

@@ -134,7 +134,9 @@ def totals_of(record: RunRecord) -> list[Total]:
     judgement = record.judgement
     if judgement is not None:
         counted = judgement.totals
-        lost, duplicated, reordered = judgement.lost, judgement.duplicated, judgement.reordered
+        lost = judgement.lost
+        duplicated = judgement.duplicated
+        reordered = judgement.reordered
         others = sum(judgement.counts.values()) - lost - duplicated - reordered
         totals += [
             Total("sent", f"{counted.sent:,}"),

@@ -32,7 +32,8 @@ def write_report(record: RunRecord, directory: Path) -> tuple[Path, Path]:
     from chaos.report.page import page
 
     directory.mkdir(parents=True, exist_ok=True)
-    html, png = directory / HTML_NAME, directory / PNG_NAME
+    html = directory / HTML_NAME
+    png = directory / PNG_NAME
     html.write_text(page(record, draw_svg(record)), encoding="utf-8")
     draw_png(record, png)
     return html, png

@@ -38,7 +38,8 @@ class PowerLossStorage(MemoryStorage):
 
     def crash(self) -> None:
         self._names.lose_power(self._draw_kept_names)
-        self._files, self._directories = self._names.files(), self._names.directories()
+        self._files = self._names.files()
+        self._directories = self._names.directories()
         for inode in self._files.values():
             inode.named = True
         super().crash()

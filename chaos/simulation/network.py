@@ -109,7 +109,8 @@ class SimulatedNetwork:
         self._disconnected.discard(direction)
         link = self._links.get(direction)
         if link is not None:
-            held, link.held = link.held, []
+            held = link.held
+            link.held = []
             for payload in held:
                 self._dispatch(link, direction, payload)
 
@@ -137,7 +138,8 @@ class SimulatedNetwork:
         if direction in self._disconnected or (receiver, sender) in self._disconnected:
             self._dial_later(direction)  # a handshake needs both directions
             return
-        link = self._links[direction] = _Link()
+        link = _Link()
+        self._links[direction] = link
         self._later(self.conditions.latency, self._opened, direction, link)
 
     def _opened(self, direction: NodePair, link: _Link) -> None:

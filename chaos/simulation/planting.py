@@ -43,7 +43,8 @@ class Edit:
         found = pkgutil.resolve_name(self.function)
         function = found.fget if isinstance(found, property) else found
         assert isinstance(function, FunctionType)
-        source, path = inspect.getsource(function), inspect.getfile(function)
+        source = inspect.getsource(function)
+        path = inspect.getfile(function)
         if self.right not in source:
             raise MisfitError(f"{self.function} lacks {self.right!r}. Adapt the planted bug.")
         edited = Path(path).read_text("utf-8").replace(source, source.replace(self.right, self.wrong))

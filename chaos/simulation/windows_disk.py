@@ -41,7 +41,9 @@ class _Handle:
 
     def __init__(self, file: File, closed: Callable[[bool], None], *, is_new: bool) -> None:
         self.path = file.path
-        self.read_at, self.size, self.sync = file.read_at, file.size, file.sync
+        self.read_at = file.read_at
+        self.size = file.size
+        self.sync = file.sync
         self._file = file
         self._closed: Callable[[bool], None] | None = closed
         self._is_changed = is_new
@@ -58,7 +60,8 @@ class _Handle:
         return -1
 
     def close(self) -> None:
-        closed, self._closed = self._closed, None
+        closed = self._closed
+        self._closed = None
         if closed is not None:
             self._file.close()
             closed(self._is_changed)
@@ -155,7 +158,8 @@ class WindowsDisk:
         self._memory.remove_directory(stored)
 
     def rename(self, old: str, new: str) -> None:
-        source, target = self._stored(old), self._creatable(new)
+        source = self._stored(old)
+        target = self._creatable(new)
         self._check_closed(source)
         self._check_closed(target)
         if self._memory.is_directory(target):

@@ -44,13 +44,15 @@ OFFSETS_RETENTION: Final = 60.0
 
 _VALUE: Final = b"x" * 100
 _AT_ONCE: Final = ProducerOptions(linger=0.0)
-_SET, _DELETE = 0, 1
+_SET = 0
+_DELETE = 1
 """Operations of IncrementalAlterConfigs."""
 
 
 def short_expiries(expiry: float, retention: float) -> dict[str, str]:
     """Node settings: ids and tombstones expire after `expiry` seconds, and records after `retention`."""
-    expiry_ms, session_ms = f"{expiry * 1000:.0f}", f"{SESSION_TIMEOUT * 1000:.0f}"
+    expiry_ms = f"{expiry * 1000:.0f}"
+    session_ms = f"{SESSION_TIMEOUT * 1000:.0f}"
     check_ms = f"{max(1.0, expiry / 12) * 1000:.0f}"
     return {
         "producer.id.expiration.ms": expiry_ms,
@@ -260,7 +262,8 @@ class KafkaChurn:
             await self._admin.delete_topic(name)
 
     async def _user(self, number: int) -> None:
-        name, password = f"user-{number}", f"password-{number}"
+        name = f"user-{number}"
+        password = f"password-{number}"
         accounts = accounts_of([name], [allow(name, AclOperation.READ, ResourceType.TOPIC, name)])
         broker = min(self._cluster.brokers)
         await add_accounts(self._cluster, broker, accounts, {name: password})

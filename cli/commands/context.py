@@ -245,7 +245,8 @@ async def import_(
     """Import the files of rpk, kafkactl and kcat, or a Java client's properties."""
     overrides = ConnectionOptions(bootstrap_server).given_settings()
     files = [import_file(path, name, overrides) for path in ([file] if file else usual_files())]
-    imported, names = ContextFile(), [context.name for each in files for context in each.contexts]
+    imported = ContextFile()
+    names = [context.name for each in files for context in each.contexts]
     impact = Impact.DESTROYS if overwrite and set(names) & set(load_contexts().names) else Impact.ADDS
     with _editing(session, f"import context {', '.join(names)}", impact) as stored:
         for context in (context for each in files for context in each.contexts):
@@ -317,7 +318,8 @@ async def _report(
                 else f"{context.name} keeps the cluster id {context.cluster_id}"
             )
             session.warn(f"{state}: {error.reason}")
-    stored, names = load_contexts(), [each.name for each in contexts]
+    stored = load_contexts()
+    names = [each.name for each in contexts]
     session.show({"contexts": [_shown(stored, name) for name in names]}, session.finished.values, names)
 
 

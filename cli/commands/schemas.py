@@ -194,7 +194,8 @@ async def register(
     schema = await changes.schema_in_file(
         session.target, Path(source.schema_file), source.format, found, import_roots or ()
     )
-    result = plan = await changes.plan_registration(session.target, subject, schema)
+    result = await changes.plan_registration(session.target, subject, schema)
+    plan = result
     session.warn(*result.notes)
     if not result.is_new:
         line = f"{subject} has this schema already, as version {result.version} with id {result.id}"

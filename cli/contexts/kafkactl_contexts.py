@@ -76,19 +76,22 @@ def _enabled(section: _Section | None) -> _Section | None:
 
 
 def _settings(context: _Context) -> dict[str, str]:
-    tls, sasl = _enabled(context.tls), _enabled(context.sasl)
+    tls = _enabled(context.tls)
+    sasl = _enabled(context.sasl)
     brokers = context.brokers.split() if isinstance(context.brokers, str) else context.brokers or []
     settings: dict[str, str | None] = {ADDRESS: ",".join(brokers), "client.id": context.clientid}
     if tls or sasl:
         settings["security.protocol"] = ("SASL_" if sasl else "") + ("SSL" if tls else "PLAINTEXT")
     if tls:
         settings["ssl.truststore.location"] = tls.ca
-        settings["ssl.keystore.location"], settings["ssl.key.location"] = tls.cert, tls.certkey
+        settings["ssl.keystore.location"] = tls.cert
+        settings["ssl.key.location"] = tls.certkey
         settings["enable.ssl.certificate.verification"] = "false" if _is_on(tls.insecure) else None
     if sasl:
         mechanism = (sasl.mechanism or "plaintext").lower()
         settings["sasl.mechanism"] = _MECHANISMS.get(mechanism, mechanism.upper())
-        settings["sasl.username"], settings["sasl.password"] = sasl.username, sasl.password
+        settings["sasl.username"] = sasl.username
+        settings["sasl.password"] = sasl.password
     registry = context.schemaregistry or context.avro or _Section()
     if url := registry.url or registry.schemaregistry:
         secure = _enabled(registry.tls)

@@ -92,18 +92,21 @@ def read_rpk_profiles(text: str) -> list[tuple[str, dict[str, str]]]:
 
 def _settings(profile: _Profile) -> dict[str, str]:
     kafka = profile.kafka_api or _Api()
-    tls, sasl = kafka.tls, kafka.sasl
+    tls = kafka.tls
+    sasl = kafka.sasl
     settings: dict[str, str | None] = {ADDRESS: ",".join(_listed(kafka.brokers)) or _DEFAULT_BROKER}
     if tls or sasl:
         settings["security.protocol"] = ("SASL_" if sasl else "") + ("SSL" if tls else "PLAINTEXT")
     if tls:
         settings["ssl.truststore.location"] = tls.ca_file or tls.truststore_file
-        settings["ssl.keystore.location"], settings["ssl.key.location"] = tls.cert_file, tls.key_file
+        settings["ssl.keystore.location"] = tls.cert_file
+        settings["ssl.key.location"] = tls.key_file
         if tls.insecure_skip_verify.lower() == "true":
             settings["enable.ssl.certificate.verification"] = "false"
     if sasl:
         settings["sasl.mechanism"] = (sasl.mechanism or sasl.type or "SCRAM-SHA-256").upper()
-        settings["sasl.username"], settings["sasl.password"] = sasl.user, sasl.password
+        settings["sasl.username"] = sasl.user
+        settings["sasl.password"] = sasl.password
     if (registry := profile.schema_registry) and registry.addresses:
         settings[REGISTRY_URL] = ",".join(_url(address, registry) for address in _listed(registry.addresses))
         settings[REGISTRY_LOGIN] = f"{sasl.user}:{sasl.password}" if sasl and sasl.password else None

@@ -33,7 +33,8 @@ def command_environment(inherited: Mapping[str, str], cluster: LocalCluster) -> 
 
 def cluster_variables(cluster: LocalCluster) -> dict[str, str | None]:
     """All variables that describe a cluster. A variable is None if this cluster has no such thing."""
-    plan, security = cluster.plan, cluster.security
+    plan = cluster.plan
+    security = cluster.security
     login = None if security is None else security.login()
     container_host = plan.container_host
     return {

@@ -66,7 +66,8 @@ def prepare_cluster(
     plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
     plan = with_own_settings(plan, assignments, options)
     if (on_kafkas := with_kafkas_data(plan, is_asked=options.take_over)) is not None:
-        plan, given = on_kafkas, {TAKE_OVER: "true", **given}
+        plan = on_kafkas
+        given = {TAKE_OVER: "true", **given}
     if options.registry_port is not None:
         plan = with_registry(plan, options.registry_port)
     elif options.has_schemas:

@@ -10,7 +10,8 @@ from cli.dev.report import warn
 from kraft.process.complaints import complain
 from kraft.system.foreground import find_program
 
-CANNOT_RUN, NOT_FOUND = 126, 127
+CANNOT_RUN = 126
+NOT_FOUND = 127
 """The exit statuses that a shell gives for a command that has not started."""
 _LONGEST_SHEBANG: Final = 512
 _CRLF: Final = "its first line ends with CRLF, as on Windows"
@@ -19,7 +20,8 @@ _CONVERT: Final = "Convert its line ends to LF, for example with dos2unix."
 
 def refuse_program(program: str) -> int | None:
     """Report a program that cannot start, and return the exit status. None if the program may start."""
-    path, failure = find_program(program), f"cannot run {program}"
+    path = find_program(program)
+    failure = f"cannot run {program}"
     if path is None:
         if os.path.dirname(program) and os.path.exists(program):
             return complain(f"{failure}: not executable", CANNOT_RUN, advice="Check its permissions.")

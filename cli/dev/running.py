@@ -122,7 +122,8 @@ class _Supervisor:
             self._stop.set()
 
     async def _start(self) -> None:
-        cluster, before = self._cluster, time.monotonic()
+        cluster = self._cluster
+        before = time.monotonic()
         note = f"still starting; the logs are {cluster.plan.directory}/*.log   (Ctrl-C stops)"
         timer = asyncio.get_running_loop().call_later(SLOW_START_SECONDS, self._say, note)
         try:

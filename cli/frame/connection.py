@@ -95,7 +95,8 @@ def choose_settings(options: ConnectionOptions) -> tuple[dict[str, str], float, 
     timeout = DEFAULT_TIMEOUT if options.timeout is None else options.timeout
     if not timeout > 0:
         raise invalid(f"--timeout: {timeout:g} is out of range", "Give a positive number of seconds.")
-    given, name = options.given_settings(), options.context
+    given = options.given_settings()
+    name = options.context
     if name is None and ADDRESS not in given:
         if os.environ.get("KRAFT_CONTEXT"):
             name = os.environ["KRAFT_CONTEXT"]

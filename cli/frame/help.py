@@ -205,7 +205,8 @@ def _term(parameter: TyperArgument | TyperOption) -> str:
 
 
 def _explanation(parameter: TyperArgument | TyperOption) -> str:
-    text, default = parameter.help or "", parameter.default
+    text = parameter.help or ""
+    default = parameter.default
     if parameter.required and isinstance(parameter, TyperOption):
         return f"{text} (required)"
     if default is None or default is False or default in ("", (), []) or not parameter.show_default:

@@ -143,7 +143,9 @@ class Invocation:
     def beside(self, options: ConnectionOptions) -> Invocation:
         """The same command on another cluster, which is not connected yet."""
         second = Invocation(self.terminal, options, self.output, self._confirmed, self._mode)
-        second.finished, second.resources, second.intents = self.finished, self.resources, self.intents
+        second.finished = self.finished
+        second.resources = self.resources
+        second.intents = self.intents
         return second
 
     def show(

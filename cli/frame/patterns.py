@@ -69,7 +69,8 @@ async def for_each(
         intents = {action: impact for part in rehearsals for action, impact in part.intents.items()}
         if intents:
             _ask_once(session, intents)
-    status, results = 0, list[object]()
+    status = 0
+    results = list[object]()
     for name in names:
         part = _Part(session, name, warned, is_rehearsal=False)
         status = max(status, await part.run(command))
@@ -79,7 +80,8 @@ async def for_each(
 
 
 def _ask_once(session: Invocation, intents: Mapping[str, Impact]) -> None:
-    impact, (action, *others) = max(intents.values()), intents
+    impact = max(intents.values())
+    (action, *others) = intents
     if others and session.asks(impact):
         for each in intents:
             session.note(f"  {each}")
@@ -93,9 +95,13 @@ class _Part(Invocation):
         vars(self).update(vars(whole))
         self.results: list[object] = []
         self.finished = {}
-        self._whole, self._name, self._warned, self._is_rehearsal = whole, name, warned, is_rehearsal
+        self._whole = whole
+        self._name = name
+        self._warned = warned
+        self._is_rehearsal = is_rehearsal
         if is_rehearsal:
-            self.is_preview, self.intents = True, {}
+            self.is_preview = True
+            self.intents = {}
 
     async def run(self, command: Callable[[Invocation, str], Awaitable[int | None]]) -> int:
         try:

@@ -48,7 +48,8 @@ class RootGroup(HelpedGroup):
         start = 0
         while start < len(words) and words[start].partition("=")[0] in _LEADING_FLAGS:
             start += 1 if "=" in words[start] else 2
-        flags, rest = words[:start], words[start:]
+        flags = words[:start]
+        rest = words[start:]
         if rest and rest[0] not in self.commands and f"{rest[0]}s" in NOUNS:
             rest[0] += "s"
         if rest and not ctx.resilient_parsing:

@@ -79,7 +79,8 @@ def voter_defaults(variables: Mapping[str, str]) -> dict[str, Setting]:
 
 def sasl_listeners(given: Settings) -> list[str]:
     """The client listeners that ask for a login."""
-    protocols, of_controllers = listener_protocols(given), controller_listeners(given)
+    protocols = listener_protocols(given)
+    of_controllers = controller_listeners(given)
     return [name for name, each in protocols.items() if each.uses_sasl and name not in of_controllers]
 
 

@@ -137,7 +137,8 @@ def check_writable(directory: str) -> None:
         return
     from kraft.system import posix
 
-    user, owner = posix.os.getuid(), existing.stat().st_uid
+    user = posix.os.getuid()
+    owner = existing.stat().st_uid
     if is_read_only(existing):
         raise ConfigError(f"cannot write to {directory}: it is read-only. Mount a writable volume there.")
     as_owner = "" if owner == user else f', or run the container as its owner (user: "{owner}")'

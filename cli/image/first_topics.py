@@ -73,8 +73,10 @@ async def create_topics(topics: list[FirstTopic], listener: Address) -> None:
 
 
 async def _create(admin: Admin, topic: FirstTopic) -> None:
-    events, now = Events("image", topic=topic.name), asyncio.get_running_loop().time
-    deadline, has_warned = now() + _PATIENCE, False
+    events = Events("image", topic=topic.name)
+    now = asyncio.get_running_loop().time
+    deadline = now() + _PATIENCE
+    has_warned = False
     while True:
         try:
             await admin.create_topic(

@@ -79,7 +79,8 @@ _WITHOUT_FILES: Final = ("nc", "kraft-ready")
 
 def main(argv: Sequence[str]) -> int:
     """Run the program `argv[0]`; returns the exit status."""
-    name, arguments = _name_of(argv[0]), list(argv[1:])
+    name = _name_of(argv[0])
+    arguments = list(argv[1:])
     if name not in _WITHOUT_FILES:
         from cli.image.users import become_owner
 

@@ -156,7 +156,8 @@ def _from_host_name(environment: Mapping[str, str]) -> dict[str, Setting]:
     Wurstmeister's early images let a file name the advertised listener, which may give it TLS or logins, and
     a second listener for the brokers.
     """
-    host, outer = environment.get(_HOST_NAME, ""), environment.get(_OUTER_NAME)
+    host = environment.get(_HOST_NAME, "")
+    outer = environment.get(_OUTER_NAME)
     if not host and not outer:
         return {}
     inner_port = environment.get("KAFKA_PORT", "") if outer else ""

@@ -63,7 +63,8 @@ def _losses(lost: OnlyCopies, reasons: Mapping[Reason, str]) -> Iterator[tuple[s
 
 def _facts(result: DryRun) -> Iterator[tuple[str, str]]:
     takeover = result.takeover
-    config, image = takeover.config, takeover.image
+    config = takeover.config
+    image = takeover.image
     partitions = sum(len(topic.partitions) for topic in image.topics)
     yield "cluster", f"{takeover.cluster_id}, node {config.node_id}"
     yield "keeps", f"{counted(len(image.topics), 'topic')} with {counted(partitions, 'partition')}"
@@ -107,7 +108,8 @@ def _named(topics: list[str]) -> str:
 
 
 def _disk_facts(disk: Disk) -> Iterator[tuple[str, str]]:
-    paths, size = ", ".join(map(str, disk.paths)), sum(it.size for it in disk.logs)
+    paths = ", ".join(map(str, disk.paths))
+    size = sum(it.size for it in disk.logs)
     copied = sum(each.size for each in disk.copied)
     logs = f"{counted(len(disk.logs) - len(disk.copied), 'log')} of {format_size(size - copied)}"
     yield "links", f"{logs} in {paths}, and needs up to {format_size(disk.needed)} more"

@@ -127,7 +127,8 @@ def _release(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
 
 def _discard(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
     _require_takeover(directories)
-    terminal, taken = current_terminal(), _taken_over(directories)
+    terminal = current_terminal()
+    taken = _taken_over(directories)
     own = [f"{each}/{OWN_FOLDER}" for each in taken]
     with contextlib.nullcontext() if mode.is_preview else exclusively(taken):
         records = {each: read_record(each / OWN_FOLDER) for each in taken}

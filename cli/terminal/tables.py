@@ -151,7 +151,8 @@ def _aligned(rows: Sequence[Sequence[Cell]], styled: bool, has_quantities: bool 
     for column in zip(*rows, strict=True):
         texts, styles, quantities = zip(*map(escaped, column), strict=True)
         widths = list(map(text_width, texts))
-        widest, is_right = max(widths), has_quantities and any(quantities)
+        widest = max(widths)
+        is_right = has_quantities and any(quantities)
         shown = map(paint, texts, styles, strict=False) if styled else texts
         padded = zip(shown, (" " * (widest - width) for width in widths), strict=True)
         columns.append([padding + text if is_right else text + padding for text, padding in padded])

@@ -31,7 +31,8 @@ class ScreenLines(Widget):
 
     def show(self, lines: list[Strip]) -> None:
         """Replace the lines."""
-        before, self.lines = self.lines, lines
+        before = self.lines
+        self.lines = lines
         for y, each in enumerate(lines):
             if before[y : y + 1] != [each]:
                 self.refresh(Region(0, y, each.cell_length, 1))

@@ -83,7 +83,8 @@ async def _show(session: Invocation, words: Sequence[str]) -> int | str:
     from cli.top.app import TopApp
     from cli.top.navigation import TopNavigator
 
-    loop, navigator = asyncio.get_running_loop(), TopNavigator(session)
+    loop = asyncio.get_running_loop()
+    navigator = TopNavigator(session)
     encodings = {codecs.lookup(each).name for each in (terminal_encoding(), session.terminal.err.encoding)}
     navigator.start(words)
     for number in _STOP_SIGNALS:

@@ -52,7 +52,8 @@ class CommandTranscript(io.StringIO):
             for index, part in enumerate(_CONTROL.split(text)):
                 if part == "\n":
                     self._lines.append(self._open_line)
-                    self._open_line, self.written = "", self.written + 1
+                    self._open_line = ""
+                    self.written = self.written + 1
                 elif part == "\r":
                     self._open_line = ""
                 elif part == "\x1b[1A" and self._lines:

@@ -97,7 +97,8 @@ def _navigate(navigator: TopNavigator, key: str) -> None:
         case "ctrl+r":
             navigator.refresh()
         case "tab" | "shift+tab":
-            names, current = list(TABS), navigator.stack[0].title
+            names = list(TABS)
+            current = navigator.stack[0].title
             index = names.index(current) if current in names else -1
             navigator.show(names[(index + (1 if key == "tab" else -1)) % len(names)])
         case _ if key in _TAB_KEYS:

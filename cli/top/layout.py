@@ -23,7 +23,8 @@ _SLOW_INTERVAL_MS: Final = 5000
 
 def draw_screen(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
     """Exactly `height` lines of `width` cells. A terminal below SMALLEST_SIZE shows the lower left part."""
-    columns, rows = max(width, SMALLEST_SIZE[0]), max(height, SMALLEST_SIZE[1])
+    columns = max(width, SMALLEST_SIZE[0])
+    rows = max(height, SMALLEST_SIZE[1])
     navigator.width = columns - _MARGINS
     navigator.view.sync()
     header = [_status(navigator, columns), _tabs(navigator, columns)]
@@ -33,7 +34,8 @@ def draw_screen(navigator: TopNavigator, width: int, height: int) -> list[Strip]
 
 
 def _status(navigator: TopNavigator, width: int) -> Strip:
-    context, cluster = navigator.context, navigator.cluster
+    context = navigator.context
+    cluster = navigator.cluster
     name = f" {context.name.partition(',')[0]}{' (protected)' if context.protected else ''} "
     parts = [Styled(name, f"bold reverse {context.colour or 'blue'}")]
     if navigator.outage:
@@ -61,7 +63,8 @@ def _status(navigator: TopNavigator, width: int) -> Strip:
 
 def _tabs(navigator: TopNavigator, width: int) -> Strip:
     """A narrow terminal leaves out the last tabs, but never the open tab."""
-    current, hint = navigator.stack[0].title, _hint("?", "help ")
+    current = navigator.stack[0].title
+    hint = _hint("?", "help ")
     tabs = {
         name: line(
             Styled(f" {number} ", "cyan"), Styled(name, "bold underline" if name == current else ""), " "
@@ -76,8 +79,11 @@ def _tabs(navigator: TopNavigator, width: int) -> Strip:
 
 
 def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
-    view, cluster, colour = navigator.view, navigator.cluster, navigator.context.colour or "blue"
-    inner_width, inner_height = width - _MARGINS, height - 2
+    view = navigator.view
+    cluster = navigator.cluster
+    colour = navigator.context.colour or "blue"
+    inner_width = width - _MARGINS
+    inner_height = height - 2
 
     def edge(corners: str, left: Strip, right: Strip = BLANK) -> Strip:
         left = left.crop(max(0, left.cell_length + right.cell_length - inner_width))
@@ -92,7 +98,8 @@ def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
 
     body = (view.draw(inner_width, inner_height) + [BLANK] * inner_height)[:inner_height]
     path = "".join(f" {each.title} ▸" for each in navigator.stack[:-1])
-    words, position = view.pane.words, view.pane.position
+    words = view.pane.words
+    position = view.pane.position
     title = line(
         Styled(path, "dim"), Styled(f" {view.title} ", "bold"), Styled(words and f"/{words} ", "yellow")
     )
@@ -104,7 +111,8 @@ def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
         and len(navigator.stack) == 1
     ):
         age = f" numbers as of {brief_time(cluster.measured_ms).text}; ctrl+r refreshes "
-    left, right = line(Styled("│ ", colour)), line(Styled(" │", colour))
+    left = line(Styled("│ ", colour))
+    right = line(Styled(" │", colour))
     return [
         edge("╭╮", title),
         *(left + fitted(each, inner_width) + right for each in body),
@@ -113,7 +121,8 @@ def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
 
 
 def _footer(navigator: TopNavigator, width: int) -> list[Strip]:
-    view, typed = navigator.view, navigator.input
+    view = navigator.view
+    typed = navigator.input
     if error := navigator.notice or navigator.outage or view.problem:
         lines = paragraph(error, width, "red")[:_MESSAGE_LINES]
     else:

@@ -181,7 +181,8 @@ class TopNavigator:
     def run(self, command: CommandDraft, plans: dict[str, object] | None = None) -> None:
         """Run a command, and show its output. Raises OperationError for an unknown command."""
         terminal = self._terminal()
-        terminal.plans, terminal.is_agreed = dict(plans or {}), plans is not None
+        terminal.plans = dict(plans or {})
+        terminal.is_agreed = plans is not None
         output = OutputView(self, command_words(split_words("".join(command))), terminal)
         output.status.add_done_callback(lambda _: self.spawn("refresh", self.watcher.refresh()))
         self.push(output)
@@ -240,7 +241,8 @@ class TopNavigator:
     async def _load(self, view: TopView) -> None:
         """Load a view at its interval. A view without an interval is reloaded only during an outage."""
         while True:
-            pause, began = view.interval, time.thread_time()
+            pause = view.interval
+            began = time.thread_time()
             try:
                 await view.load()
                 view.problem = ""
@@ -258,7 +260,8 @@ class TopNavigator:
     def spawn(self, key: object, work: Coroutine[object, None, None]) -> None:
         """Run `work` in place of the earlier work of the same key."""
         self._cancel(key)
-        task = self._tasks[key] = asyncio.create_task(work)
+        task = asyncio.create_task(work)
+        self._tasks[key] = task
         self._unfinished.add(task)
         task.add_done_callback(self._finished)
 

@@ -55,13 +55,17 @@ class InputLine:
         text = self.text
         match key:
             case "left" | "ctrl+b":
-                self.before, self.after = self.before[:-1], self.before[-1:] + self.after
+                self.after = self.before[-1:] + self.after
+                self.before = self.before[:-1]
             case "right" | "ctrl+f":
-                self.before, self.after = self.before + self.after[:1], self.after[1:]
+                self.before = self.before + self.after[:1]
+                self.after = self.after[1:]
             case "home" | "ctrl+a":
-                self.before, self.after = "", text
+                self.before = ""
+                self.after = text
             case "end" | "ctrl+e":
-                self.before, self.after = text, ""
+                self.before = text
+                self.after = ""
             case "backspace":
                 self.before = self.before[:-1]
             case "delete" | "ctrl+d":
@@ -103,4 +107,5 @@ class InputLine:
         if 0 <= age <= len(self.history):
             self._draft = self._draft if self._age else self.text
             self._age = age
-            self.before, self.after = self.history[-age] if age else self._draft, ""
+            self.before = self.history[-age] if age else self._draft
+            self.after = ""

@@ -186,7 +186,9 @@ def _read_key(reader: FieldReader, version: int) -> GroupRecordKey:
 
 def encode_offset(committed: CommittedOffset) -> bytes:
     """The value of a committed offset, in the version that Kafka writes."""
-    offset, leader_epoch, committed_ms = committed.offset, committed.leader_epoch, committed.committed_ms
+    offset = committed.offset
+    leader_epoch = committed.leader_epoch
+    committed_ms = committed.committed_ms
     if committed.expires_ms != NO_EXPIRY:
         front = _OLD_OFFSET_FRONT.pack(_OFFSET_VALUE_WITH_EXPIRY, offset)
         return front + _text(committed.metadata) + _INT64_PAIR.pack(committed_ms, committed.expires_ms)
@@ -198,8 +200,11 @@ def offset_records(
     group_id: str, topic: str, topic_id: bytes, offsets: Iterable[tuple[str, int, int, int, str]], now_ms: int
 ) -> list[LogRecord]:
     """The records of one topic's offsets (see `NewOffset`), which have no expiry of their own."""
-    key_front, end = offset_key_front(group_id, topic), _offset_end(now_ms, topic_id)
-    bare_end, pack_index, pack_front = _NO_TEXT + end, _INT32.pack, _OFFSET_FRONT.pack
+    key_front = offset_key_front(group_id, topic)
+    end = _offset_end(now_ms, topic_id)
+    bare_end = _NO_TEXT + end
+    pack_index = _INT32.pack
+    pack_front = _OFFSET_FRONT.pack
     return [
         LogRecord(
             key_front + pack_index(partition),
@@ -281,7 +286,8 @@ def _read_group(reader: FieldReader, version: int) -> GroupValue:
 def _read_member(reader: FieldReader, version: int) -> MemberValue:
     member_id = reader.string()
     instance_id = reader.nullable_string() if version >= 3 else None
-    client_id, client_host = reader.string(), reader.string()
+    client_id = reader.string()
+    client_host = reader.string()
     rebalance_timeout_ms = reader.int32() if version >= 1 else -1
     session_timeout_ms = reader.int32()
     if rebalance_timeout_ms < 0:

@@ -79,7 +79,8 @@ class Housekeeping:
         """Take the steps that are due. The caller may stop after any step; the next call continues."""
         while self._searching or self._deleted:
             if not self._searching:
-                self._searched, self._deleted = self._deleted, {}
+                self._searched = self._deleted
+                self._deleted = {}
                 self._searching = list(self._offsets.groups())
                 self._last_tombstoned = None  # the offset may have been committed again
             else:

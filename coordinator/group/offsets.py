@@ -92,7 +92,8 @@ class Offsets:
 
     def replay_run(self, group_id: str, run: OffsetRun, first_offset: int, now_ms: int) -> None:
         """Apply the rest of a run whose first record has just been replayed, at `first_offset`."""
-        topic_id, partitions = run.topic_id, self._groups[group_id][run.topic]
+        topic_id = run.topic_id
+        partitions = self._groups[group_id][run.topic]
         for at, (_, partition, offset, epoch, text) in enumerate(run.offsets[1:], first_offset + 1):
             partitions[partition] = CommittedOffset(offset, epoch, text, now_ms, NO_EXPIRY, at, topic_id)
         self.latest = first_offset + len(run.offsets) - 1
@@ -133,10 +134,12 @@ class Offsets:
     def _put(self, key: OffsetKey, committed: CommittedOffset) -> None:
         topics = self._groups.get(key.group_id)
         if topics is None:
-            topics = self._groups[key.group_id] = {}
+            topics = {}
+            self._groups[key.group_id] = topics
         partitions = topics.get(key.topic)
         if partitions is None:
-            partitions = topics[key.topic] = {}
+            partitions = {}
+            topics[key.topic] = partitions
         partitions[key.partition] = committed
 
     def _remove(self, key: OffsetKey) -> None:
@@ -228,13 +231,15 @@ class Offsets:
 
     def commit(self, command: CommitOffsets, now_ms: int) -> tuple[list[OffsetRun], tuple[ErrorCode, ...]]:
         """The runs of the valid offsets, and an error code for each offset."""
-        valid, codes = command.offsets, (ErrorCode.NONE,) * len(command.offsets)
+        valid = command.offsets
+        codes = (ErrorCode.NONE,) * len(command.offsets)
         if any(map(_metadata_of, valid)):
             codes = tuple(map(self._metadata_error, valid))
             valid = tuple(each for each, code in zip(valid, codes, strict=True) if not code)
         runs = []
         for topic, of_topic in groupby(valid, _topic_of):
-            offsets, topic_id = list(of_topic), self._topics.id_of(topic) or NO_TOPIC_ID
+            offsets = list(of_topic)
+            topic_id = self._topics.id_of(topic) or NO_TOPIC_ID
             if command.retention_ms < 0:
                 records = offset_records(command.group_id, topic, topic_id, offsets, now_ms)
             else:

@@ -177,7 +177,8 @@ class GroupShard:
         earliest = self._sessions.earliest
         if self.shares.groups:
             earliest = min(earliest, self.shares.next_deadline())
-        consumer, housekeeping = self.consumer.next_deadline(), self._housekeeping.next_deadline()
+        consumer = self.consumer.next_deadline()
+        housekeeping = self._housekeeping.next_deadline()
         if earliest <= consumer and earliest <= housekeeping:
             return earliest
         return consumer if consumer < housekeeping else housekeeping  # noqa: FURB136 - see above
@@ -291,7 +292,8 @@ class GroupShard:
         group_id = command.group_id
         self._refuse_share(group_id)
         in_use = self._topics_in_use(group_id) if self._is_consumers(group_id) else lambda _topic: False
-        stored, pending = self.offsets.by_topic(group_id), self.offsets.pending_of(group_id)
+        stored = self.offsets.by_topic(group_id)
+        pending = self.offsets.pending_of(group_id)
         due, has_moved = due_offsets(command, stored, pending, in_use, now_ms)
         runs, codes = self.offsets.commit(CommitOffsets(group_id, due), now_ms)
         for code in filter(None, codes):
@@ -323,7 +325,8 @@ class GroupShard:
 
         A group without any other offset is deleted too. Raises KafkaError for a share group.
         """
-        group_id, out = command.group_id, Effects()
+        group_id = command.group_id
+        out = Effects()
         self._refuse_share(group_id)
         dropped = sorted(self.copied_partitions(group_id, command.since_ms).intersection(command.partitions))
         if dropped and len(dropped) == sum(map(len, self.offsets.by_topic(group_id).values())):

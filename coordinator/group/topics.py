@@ -89,7 +89,8 @@ class KnownTopics:
 
     def _forget_deleted_names(self) -> None:
         """The cached matches go too, since they count positions in the list of names."""
-        self._arrivals, self._resolved = list(self._by_name), {}
+        self._arrivals = list(self._by_name)
+        self._resolved = {}
 
     def put(self, topic: KnownTopic) -> None:
         """Add or update a topic."""
@@ -144,7 +145,9 @@ class KnownTopics:
 
     def _matching(self, regex: str) -> Work[tuple[str, ...]]:
         # Between two steps the topics may change, and the cache may be replaced.
-        version, arrivals, cache = self.version, len(self._arrivals), self._resolved
+        version = self.version
+        arrivals = len(self._arrivals)
+        cache = self._resolved
         known = cache.get(regex, _NOTHING_RESOLVED)
         if known.version != version:
             found = yield from matching(regex, self._arrivals[known.arrivals :])
@@ -154,7 +157,8 @@ class KnownTopics:
             )
             if len(cache) >= _KEPT_EXPRESSIONS:
                 del cache[next(iter(cache))]
-            known = cache[regex] = _Resolved(version, arrivals, names)
+            known = _Resolved(version, arrivals, names)
+            cache[regex] = known
         return known.names
 
     def hash_of_subscriptions(self, subscriptions: Iterable[tuple[str, ...]]) -> int:

@@ -38,7 +38,8 @@ def stated_version(content: Content) -> str | None:
 
 def reserved_field_refusals(content: Content, fields: Collection[str], previous: Content | None) -> list[str]:
     """The check of `validateFields`: a reserved name stays reserved, and no field has such a name."""
-    reserved, earlier = _reserved_names(content), _reserved_names(previous) if previous else set()
+    reserved = _reserved_names(content)
+    earlier = _reserved_names(previous) if previous else set()
     return [
         *(
             f"The new schema has the reserved field {name[:200]} removed from {RESERVED_PROPERTY}."
@@ -61,7 +62,8 @@ def inherited(content: Content, previous: Content | None, config: Config) -> Con
     Three layers are merged, and a later layer wins: the config's defaults, the content's own metadata or
     rules, and the config's overrides. Absent metadata or rules come from `previous`.
     """
-    metadata, rules = content.metadata, content.rule_set
+    metadata = content.metadata
+    rules = content.rule_set
     if previous is not None:
         metadata = previous.metadata if metadata is None else metadata
         rules = previous.rule_set if rules is None else rules

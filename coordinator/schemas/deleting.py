@@ -37,7 +37,8 @@ def delete_version(shard: RegistryShard, version: Version, *, permanent: bool) -
 
 def delete_subject(shard: RegistryShard, subject: str, *, permanent: bool) -> list[LogRecord]:
     """Delete all versions at once. A permanent delete also removes the subject's config and mode."""
-    versions, live = find_versions(shard, subject, deleted=True), versions_of(shard, subject)
+    versions = find_versions(shard, subject, deleted=True)
+    live = versions_of(shard, subject)
     check_writable(shard, subject)
     if permanent and live:
         raise RegistryError(Code.SUBJECT_NOT_DELETED, _not_deleted(f"Subject '{subject}'"))

@@ -23,7 +23,8 @@ MAX_SOURCE_LENGTH: Final = 4 << 20
 
 def target_of(shard: RegistryShard, context: str, reference: Reference, *, deleted: bool = True) -> Version:
     """The version that a schema of `context` refers to. Raises RegistryError."""
-    subject, number = checked_subject(reference.subject, context), reference.version
+    subject = checked_subject(reference.subject, context)
+    number = reference.version
     try:
         return find_version(shard, subject, number, deleted=deleted and number != LATEST)
     except RegistryError:
@@ -49,7 +50,8 @@ def source_of(shard: RegistryShard, context: str, content: Content) -> Source:
     """
     referenced: list[tuple[str, str]] = []
     names: set[str] = set()
-    length = followed = 0
+    length = 0
+    followed = 0
     path = [("", context, content, iter(content.references))]
     while path:
         name, current_context, current, unvisited = path[-1]

@@ -103,8 +103,10 @@ def is_descriptor(content: Content) -> bool:
 
 def plan_of(shard: RegistryShard, proposal: Proposal) -> Plan:
     """The plan for the current state. A proposal with only metadata or rules gets the latest text."""
-    subject, content = proposal.subject, proposal.content
-    context, config = context_of(subject), config_in(shard, subject)
+    subject = proposal.subject
+    content = proposal.content
+    context = context_of(subject)
+    config = config_in(shard, subject)
     live = versions_of(shard, subject)
     previous = shard.schemas[live[-1].schema_id].content if live else None
     if not content.schema:
@@ -209,8 +211,11 @@ def register(
     """Add a checked schema as the next version. Returns None if the check is stale."""
     if plan_of(shard, plan.proposal) != plan:
         return None
-    subject, wanted, content = plan.proposal.subject, plan.proposal.number, plan.content
-    context, number = context_of(subject), next_number(shard, subject)
+    subject = plan.proposal.subject
+    wanted = plan.proposal.number
+    content = plan.content
+    context = context_of(subject)
+    number = next_number(shard, subject)
     if wanted not in (0, LATEST, number):
         raise RegistryError(
             Code.INVALID_SCHEMA, f"Invalid schema: the next version is {number}, not {wanted}."

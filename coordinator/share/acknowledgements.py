@@ -53,7 +53,8 @@ def ranges_of(batches: Iterable[AcknowledgementBatch], *, may_renew: bool) -> li
     ranges: list[Acknowledged] = []
     end = 0
     for batch in batches:
-        first, types = batch.first_offset, batch.acknowledge_types
+        first = batch.first_offset
+        types = batch.acknowledge_types
         if not end <= first <= batch.last_offset:
             raise invalid("acknowledged ranges must ascend without overlap")
         end = batch.last_offset + 1

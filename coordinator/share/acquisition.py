@@ -61,7 +61,8 @@ class Allowance(msgspec.Struct, gc=False):
 
     def close(self) -> None:
         """Allow no further record."""
-        self.records, self.is_exact = 0, True
+        self.records = 0
+        self.is_exact = True
 
 
 class Acquisition[B: Batch]:
@@ -91,7 +92,8 @@ class Acquisition[B: Batch]:
         self.is_stopped = False
         self.unreadable: list[tuple[int, int]] = []
         """The first and the end offsets of the ranges that were set aside."""
-        self._batch_end = self._failed_at = -1
+        self._batch_end = -1
+        self._failed_at = -1
 
     def wants(self, offset: int) -> bool:
         """Whether the fetch has room for the record at `offset`."""
@@ -115,7 +117,8 @@ class Acquisition[B: Batch]:
 
         Rounding may pass `wanted_end`, but not `end`.
         """
-        allowance, offset = self.allowance, first
+        allowance = self.allowance
+        offset = first
         wanted_end = min(wanted_end, end, first + max(allowance.records, 1))
         if allowance.is_exact:
             end = wanted_end

@@ -73,7 +73,9 @@ _ENDINGS: Final = {
 }
 _FINISHING: Final = (Ending.ACCEPTED, Ending.DROPPED, Ending.DEAD_LETTERED)
 _UNLOCKED: Final = (Phase.AVAILABLE, Phase.BACKING_OFF, Phase.HELD_BACK)
-_ACQUIRED, _WRITING = Phase.ACQUIRED, Phase.WRITING  # looking up an enum member would cost every record
+# Looking up an enum member would cost every record.
+_ACQUIRED = Phase.ACQUIRED
+_WRITING = Phase.WRITING
 
 
 class DeadRecord(NamedTuple):
@@ -159,7 +161,8 @@ class SharePartition:
         self._available.clear()
         for run in self._runs.all:
             if run.phase is not Phase.ARCHIVING:
-                run.phase, self._grace_end = Phase.HELD_BACK, now + CLAIM_GRACE
+                run.phase = Phase.HELD_BACK
+                self._grace_end = now + CLAIM_GRACE
         self.next_deadline = min(self.next_deadline, self._grace_end)
 
     @property
@@ -276,7 +279,9 @@ class SharePartition:
             self._fair_share.forget(member)
 
     def _redeliver(self, member: str, acquisition: Acquisition[Any], deadline: float, now: float) -> None:
-        available, allowance, index = self._available, acquisition.allowance, 0
+        available = self._available
+        allowance = acquisition.allowance
+        index = 0
         barred = redelivery.barred_from(self.settings, self._runs.owned.get(member, ()))
         while index < len(available) and acquisition.wants((run := available[index]).first):
             if run.losses and run.count >= barred:
@@ -303,10 +308,12 @@ class SharePartition:
 
     def _fail_to_read(self, run: Run, acquisition: Acquisition[Any], now: float) -> None:
         if acquisition.log.can_be_repaired:
-            run.phase, run.deadline = Phase.BACKING_OFF, now + REPAIR_PAUSE
+            run.phase = Phase.BACKING_OFF
+            run.deadline = now + REPAIR_PAUSE
             self.next_deadline = min(self.next_deadline, run.deadline)
         else:
-            run.phase, run.count = _ACQUIRED, run.count + 1
+            run.phase = _ACQUIRED
+            run.count = run.count + 1
             self._change(run, Ending.EXPIRED, UNREADABLE)
 
     def _take_available(self, index: int, end: int) -> Run:
@@ -322,7 +329,9 @@ class SharePartition:
             self.counters.redelivered += size
         else:
             run.width = size
-        run.phase, run.count, run.deadline = _ACQUIRED, run.count + 1, deadline
+        run.phase = _ACQUIRED
+        run.count = run.count + 1
+        run.deadline = deadline
         self._runs.own(run, member)
         self.next_deadline = min(self.next_deadline, deadline)
 
@@ -464,7 +473,8 @@ class SharePartition:
             run.stored = ARCHIVING if self.settings.dead_letter_topic else ACKNOWLEDGED
         else:
             run.stored = AVAILABLE
-        run.phase, run.ending = _WRITING, ending
+        run.phase = _WRITING
+        run.ending = ending
         run.error = error if run.stored == ARCHIVING else ""
         self._changed.append(run)
 
@@ -506,8 +516,10 @@ class SharePartition:
         """All changes so far. The start offset moves over the records that this write finishes."""
         if self._write is not None:
             violated("a share partition has one write in flight", key=self.key)
-        write = self._write = _Write(self._changed, self._passed, not self.is_confirmed)
-        self._changed, self._passed = [], []
+        write = _Write(self._changed, self._passed, not self.is_confirmed)
+        self._write = write
+        self._changed = []
+        self._passed = []
         finishing = {run for run in write.runs if run.stored == ACKNOWLEDGED}
         start = next((run.first for run in self._runs.all if run not in finishing), self.end)
         unfinished = self._runs.size - sum([run.end - run.first for run in finishing])
@@ -547,7 +559,8 @@ class SharePartition:
                 self.next_deadline = min(self.next_deadline, run.deadline)
 
     def _end_write(self) -> _Write:
-        write, self._write = self._write, None
+        write = self._write
+        self._write = None
         if write is None:
             violated("a write ends once", key=self.key)
         return write
@@ -558,7 +571,8 @@ class SharePartition:
             run.phase = Phase.ARCHIVING
             self.awaiting_dead_letter += run.end - run.first
         elif run.ending is not Ending.RETURNED and (pause := redelivery.backoff(self.settings, run.count)):
-            run.phase, run.deadline = Phase.BACKING_OFF, now + pause
+            run.phase = Phase.BACKING_OFF
+            run.deadline = now + pause
             self.next_deadline = min(self.next_deadline, run.deadline)
         else:
             self._offer(run)
@@ -568,7 +582,9 @@ class SharePartition:
         insort(self._available, run, key=END_OF)
 
     def _count(self, run: Run) -> None:
-        counters, size, ending = self.counters, run.end - run.first, run.ending
+        counters = self.counters
+        size = run.end - run.first
+        ending = run.ending
         if ending is Ending.ACCEPTED:
             counters.accepted += size
         elif ending is Ending.REJECTED:

@@ -69,7 +69,8 @@ class ShareSessions:
             raise KafkaError(
                 ErrorCode.SHARE_SESSION_LIMIT_REACHED, f"group.share.max.share.sessions is {self._limit}"
             )
-        session = self._by_member[group_id, member_id] = ShareSession(group_id, member_id, origin)
+        session = ShareSession(group_id, member_id, origin)
+        self._by_member[group_id, member_id] = session
         self._by_origin.setdefault(origin, {})[session] = None
         return session
 
@@ -113,4 +114,5 @@ class ShareSessions:
         if not siblings:
             del self._by_origin[session.origin]
         self._partitions -= len(session.partitions)
-        session.partitions, session.is_open = {}, False
+        session.partitions = {}
+        session.is_open = False

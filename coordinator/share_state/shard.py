@@ -128,7 +128,8 @@ class ShareStateShard:
         if state_epoch != share.snapshot.state_epoch:
             raise KafkaError(ErrorCode.FENCED_STATE_EPOCH)
         if start_offset < share.start_offset:
-            start_offset, complete = share.start_offset, share.complete
+            start_offset = share.start_offset
+            complete = share.complete
         elif start_offset == share.start_offset:
             complete = max(complete, share.complete)
         change = PackedState(state_epoch, leader_epoch, start_offset, complete, batches, errors)
@@ -142,7 +143,9 @@ class ShareStateShard:
         The reply has the log epoch as its leader epoch, however often the read is repeated.
         """
         share = self._find_for_leader(name, leader_epoch)
-        state_epoch, start_offset, complete = share.snapshot.state_epoch, share.start_offset, share.complete
+        state_epoch = share.snapshot.state_epoch
+        start_offset = share.start_offset
+        complete = share.complete
         batches = share.batches(start_offset)
         state = PackedState(
             state_epoch, share.log_epoch, start_offset, complete, batches, share.errors(batches)
@@ -281,13 +284,17 @@ class ShareStateShard:
         """See `Shard`. An update without a snapshot is left over from pruning: a later record replaces it."""
         self._last_offset = record.offset
         self._unpruned += 1
-        kind, name, value = record.key[:2], record.key[2:], record.value
+        kind = record.key[:2]
+        name = record.key[2:]
+        value = record.value
         if kind == UPDATE_KEY:
             share = self._shares.get(name)
             if share is not None and value is not None:
                 update = decode_update(value)
-                share.leader_epoch, share.log_epoch = update.leader_epoch, update.log_epoch
-                share.start_offset, share.complete = update.start_offset, update.complete
+                share.leader_epoch = update.leader_epoch
+                share.log_epoch = update.log_epoch
+                share.start_offset = update.start_offset
+                share.complete = update.complete
                 share.updated += update.batches
                 share.updated_errors += update.errors
                 share.updates += 1
@@ -298,7 +305,8 @@ class ShareStateShard:
             if value is None:
                 self._shares.pop(name, None)
             else:
-                share = self._shares[name] = _Share(decode_snapshot(value), record.offset)
+                share = _Share(decode_snapshot(value), record.offset)
+                self._shares[name] = share
                 if has_archiving(share.snapshot.batches):
                     self._archiving[name] = None
 
@@ -332,7 +340,9 @@ class ShareStateShard:
             is_gone = name in self._shares and not self._topic_exists(topic_of(name))
             yield ShardDecision(self.delete(name, now).records, None) if is_gone else None
         if self._pruning is None and self.next_deadline() <= now:
-            self._pruning, self._prunes_at, self._unpruned = list(self._shares), FOREVER, 0
+            self._pruning = list(self._shares)
+            self._prunes_at = FOREVER
+            self._unpruned = 0
         while self._pruning:
             yield self._renewed(self._pruning.pop(), now_ms)
         if self._pruning is not None:

@@ -144,7 +144,8 @@ def _decode_value(transactional_id: str, value: bytes, *, compact: bool) -> Tran
     _, producer_id, epoch, timeout_ms, status = _FRONT.unpack_from(value)
     reader = FieldReader(memoryview(value), compact=compact, position=_FRONT.size)
     partitions = _read_partitions(reader)
-    updated_ms, started_ms = reader.int64(), reader.int64()
+    updated_ms = reader.int64()
+    started_ms = reader.int64()
     tags = reader.tags()
     return TransactionMetadata(
         transactional_id,

@@ -119,7 +119,8 @@ class MarkerQueue:
 
     def take_acknowledged(self) -> list[PendingMarkers]:
         """Take the transactions whose markers are all acknowledged."""
-        acknowledged, self._acknowledged = self._acknowledged, []
+        acknowledged = self._acknowledged
+        self._acknowledged = []
         return acknowledged
 
     def take(
@@ -155,7 +156,8 @@ class MarkerQueue:
 
     def unknown(self) -> Missing:
         """The partitions that `take` did not find since the last call of this method."""
-        found, self._unknown = tuple(self._unknown), {}
+        found = tuple(self._unknown)
+        self._unknown = {}
         return found
 
     def deleted(self, missing: Missing, leader_of: LeaderOf) -> None:

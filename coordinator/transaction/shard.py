@@ -224,7 +224,8 @@ class TransactionShard:
             isinstance(transaction.state, Idle) and self._is_restored(transaction.producer)
         ):
             return self._first_epoch(command, now_ms)
-        current, expected = transaction.producer, command.expected
+        current = transaction.producer
+        expected = command.expected
         check_not_successor(transaction, expected)
         bump = self._bumps.get(command.transactional_id)
         repeats = expected is not None and bump == EpochBump(expected, current)
@@ -429,5 +430,6 @@ def _kind(state: Prepared) -> ControlType:
 
 
 def _invalid_end(transaction: TransactionMetadata, command: EndTransaction) -> KafkaError:
-    asked, state = command.kind.name.lower(), transaction.status.title
+    asked = command.kind.name.lower()
+    state = transaction.status.title
     return KafkaError(ErrorCode.INVALID_TXN_STATE, f"{asked} in state {state}")

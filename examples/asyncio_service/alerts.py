@@ -18,7 +18,8 @@ class Reading:
 
 async def serve(servers: str) -> None:
     async with kraft.connect(servers) as k:
-        readings, alerts = k.topic("readings", value=Reading), k.topic("alerts", value=str)
+        readings = k.topic("readings", value=Reading)
+        alerts = k.topic("alerts", value=str)
         await readings.create(exist_ok=True)
         await alerts.create(exist_ok=True)
         async with readings.read(group="alerting", wait_for_topics=True) as records:

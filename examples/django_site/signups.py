@@ -12,7 +12,8 @@ from django.urls import path
 import kraft
 
 k = kraft.sync.connect(os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True)
-signups, visits = k.topic("signups", value=str), k.topic("visits", value=str)
+signups = k.topic("signups", value=str)
+visits = k.topic("visits", value=str)
 
 
 def sign_up(request: HttpRequest) -> HttpResponse:

@@ -23,7 +23,8 @@ class Invoice:
 
 async def serve(servers: str) -> None:
     async with kraft.connect(servers) as k:
-        orders, invoices = k.topic("orders", value=Order), k.topic("invoices", value=Invoice)
+        orders = k.topic("orders", value=Order)
+        invoices = k.topic("invoices", value=Invoice)
         await orders.create(exist_ok=True)
         await invoices.create(exist_ok=True)
         async for tx in orders.process(group="billing", wait_for_topics=True):

@@ -21,7 +21,8 @@ async def test_a_restarted_service_bills_no_order_again(kafka: Cluster) -> None:
 @simulated(histories=4)
 async def test_each_order_is_billed_once_through_crashes(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k:
-        orders, invoices = k.topic("orders", value=Order), k.topic("invoices", value=Invoice)
+        orders = k.topic("orders", value=Order)
+        invoices = k.topic("invoices", value=Invoice)
         await orders.create(partitions=2)
         sim.service(lambda: serve("localhost:9092"), instances=2)
         for number in range(10):

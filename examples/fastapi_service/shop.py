@@ -18,7 +18,8 @@ class Order(BaseModel):
 
 
 k = kraft.connect(os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True, close_timeout_ms=5000)
-orders, receipts = k.topic("orders", value=Order, key=str), k.topic("receipts", value=str)
+orders = k.topic("orders", value=Order, key=str)
+receipts = k.topic("receipts", value=str)
 SEND_TIMEOUT = float(os.environ.get("SEND_TIMEOUT", "10"))
 
 

@@ -28,7 +28,8 @@ def test_the_notebook_runs(kafka: Cluster, tmp_path: Path, monkeypatch: pytest.M
     client = NotebookClient(notebook, timeout=120, startup_timeout=120)
     # Jupyter picks TCP ports before the kernel starts, and another process may take one meanwhile.
     kernel: Any = client.create_kernel_manager()
-    kernel.transport, kernel.ip = "ipc", "kernel"
+    kernel.transport = "ipc"
+    kernel.ip = "kernel"
     monkeypatch.chdir(tmp_path)  # the path of a socket must be short
     client.execute()
 

@@ -44,7 +44,8 @@ def main() -> int:
             Cluster() as cluster,
         ):
             runner = Runner(SUITES[name], arguments.sources, Path(folder), port)
-            ours, redis = f"kraft://{cluster.bootstrap_servers}", f"redis://127.0.0.1:{port}/1"
+            ours = f"kraft://{cluster.bootstrap_servers}"
+            redis = f"redis://127.0.0.1:{port}/1"
             are_explained.append(judge(runner, ours, redis, arguments.selection))
     return 0 if all(are_explained) else 1
 

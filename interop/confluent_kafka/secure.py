@@ -22,7 +22,8 @@ def _settings(case: Case) -> dict[str, Any]:
 def _metadata(case: Case) -> None:
     """The library retries a refused login, and tells the reason to a callback."""
     errors: list[KafkaError] = []
-    producer, deadline = Producer({**_settings(case), "error_cb": errors.append}), Deadline()
+    producer = Producer({**_settings(case), "error_cb": errors.append})
+    deadline = Deadline()
     while deadline.left("metadata"):
         producer.poll(0)
         if errors:

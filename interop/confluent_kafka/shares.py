@@ -45,7 +45,8 @@ def _create_topic(at: Where, admin: AdminClient, name: str, configs: Mapping[str
 
 def _hold(worker: ShareConsumer) -> list[Message]:
     """Wait for the next records, and leave them unacknowledged."""
-    deadline, found = Deadline(), []
+    deadline = Deadline()
+    found = []
     while deadline.left("a record") and not (found := list(worker.poll(0.1))):
         pass
     return [checked(each) for each in found]
@@ -159,7 +160,8 @@ def share_read_committed(at: Where) -> None:
 
 def share_dead_letter(at: Where) -> None:
     """A rejected record reaches the dead letter topic, with its origin."""
-    dead, admin = f"dlq.{at.name('dead')}", AdminClient(settings(at))
+    dead = f"dlq.{at.name('dead')}"
+    admin = AdminClient(settings(at))
     _create_topic(at, admin, dead, {"errors.deadletterqueue.group.enable": "true"})
     configs = {"errors.deadletterqueue.topic.name": dead, "errors.deadletterqueue.copy.record.enable": "true"}
     queue = _Queue(at, 2, configs)

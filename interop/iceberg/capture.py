@@ -94,7 +94,8 @@ class _Trial:
         await apply_topic_change(self._target, plan)
 
     def await_event(self, table: SourceTable, holds: Callable[[dict[str, Any]], bool]) -> None:
-        topic, deadline = _topic_of(table.name), time.monotonic() + 3 * PATIENCE
+        topic = _topic_of(table.name)
+        deadline = time.monotonic() + 3 * PATIENCE
         settings = {"bootstrap.servers": self._target.address, "group.id": "marks", "log_level": 0}
         with contextlib.closing(Consumer(settings | {"enable.auto.commit": False})) as consumer:
             partitions = consumer.list_topics(topic, PATIENCE).topics[topic].partitions
@@ -118,10 +119,8 @@ class _Trial:
             cells = (f"{column.in_duckdb.format(name)} AS {name}" for name, column in table.columns.items())
             query = f'SELECT {", ".join(cells)}, _error FROM "{_topic_of(table.name)}"'
             result = await run_query(self._target, query)
-            found, expected = (
-                json.loads(msgspec.json.encode(as_documents(result.table)), parse_float=Decimal),
-                table.rows(),
-            )
+            found = json.loads(msgspec.json.encode(as_documents(result.table)), parse_float=Decimal)
+            expected = table.rows()
             differences = sorted(set(_differences(table, found, expected)))
             verdict = "DIFFERENT" if differences else "all equal"
             print(
@@ -158,7 +157,8 @@ class _Trial:
 def _differences(
     table: SourceTable, found: list[dict[str, Any]], expected: list[dict[str, Any]]
 ) -> Iterator[str]:
-    ids, by_id = sorted(row["id"] for row in found), {row["id"]: row for row in expected}
+    ids = sorted(row["id"] for row in found)
+    by_id = {row["id"]: row for row in expected}
     if ids != sorted(by_id):
         yield f"the ids are {ids}, and not {sorted(by_id)}"
     for row in found:
@@ -199,10 +199,8 @@ async def compare_with_postgres(folder: Path, chance: random.Random) -> bool:
                 jars, folder / "connect", brokers, {"shop": _connector(port)}, worker, jvm.SHORT_LIVED
             )
         )
-        trial, faults = (
-            _Trial(target, tables),
-            Faults(cluster, target, folder / "bucket", _topic_of("spread")),
-        )
+        trial = _Trial(target, tables)
+        faults = Faults(cluster, target, folder / "bucket", _topic_of("spread"))
         await trial.compare("after the snapshot")
         steps: dict[str, Callable[[int], Awaitable[None]]] = {
             "after more partitions": trial.add_partitions,

@@ -129,7 +129,8 @@ class SourceTable:
         self.columns = {column: narrow for column, (narrow, _) in _WIDENINGS.items()}
         self.columns |= {f"c{number}": column for number, column in enumerate(COLUMNS)}
         self.changed_keys: set[int] = set()
-        self._database, self._chance = database, chance
+        self._database = database
+        self._chance = chance
         definitions = ", ".join(f"{name} {column.kind}" for name, column in self.columns.items())
         database.execute(f"CREATE TABLE {name} ({definitions}, PRIMARY KEY (id))")
         self.pending: list[Callable[[], object]] = [partial(self._widen, column) for column in _WIDENINGS]
@@ -171,7 +172,8 @@ class SourceTable:
 
     def _insert(self) -> None:
         cells = {"id": self._id(), **self._cells()}
-        names, marks = ", ".join(cells), ", ".join(["%s"] * len(cells))
+        names = ", ".join(cells)
+        marks = ", ".join(["%s"] * len(cells))
         self._run(
             f"INSERT INTO {self.name} ({names}) VALUES ({marks}) ON CONFLICT DO NOTHING", *cells.values()
         )
@@ -185,7 +187,8 @@ class SourceTable:
         self._run(f"DELETE FROM {self.name} WHERE id = {self._id()}")
 
     def _change_key(self) -> None:
-        old, new = self._id(), self._id()
+        old = self._id()
+        new = self._id()
         self.changed_keys.add(new)
         self._run(
             f"UPDATE {self.name} SET id = {new} WHERE id = {old} "

@@ -63,7 +63,8 @@ class _Load:
         self._producer.init_transactions(PATIENCE)
         first = 0
         while not self.stopping.wait(0.05):
-            numbers, first = range(first, first + _PER_TRANSACTION), first + _PER_TRANSACTION
+            numbers = range(first, first + _PER_TRANSACTION)
+            first = first + _PER_TRANSACTION
             changes = [(b"%d" % (number % _KEYS), number if number % 5 else None) for number in numbers]
             self._producer.begin_transaction()
             for number, (key, latest) in zip(numbers, changes, strict=True):
@@ -149,7 +150,8 @@ async def tables_after_faults(cluster: LocalCluster, bucket: Path) -> AsyncItera
         async with Target(cluster.plan.bootstrap, timeout=10) as target:
             for name, configs in ((EVENTS, _TABLE), (LATEST, _TABLE | {"cleanup.policy": "compact"})):
                 await create_topic(target, name, partitions=3, replication_factor=3, configs=configs)
-            load, faults = _Load(cluster.plan.bootstrap), Faults(cluster, target, bucket, EVENTS)
+            load = _Load(cluster.plan.bootstrap)
+            faults = Faults(cluster, target, bucket, EVENTS)
             loading = asyncio.create_task(asyncio.to_thread(load.run))
             try:
                 steps: tuple[Callable[[int], Awaitable[None]], ...] = (

@@ -73,7 +73,8 @@ def _group(tools: Tools, of: str) -> Group:
 
 def _two(tools: Tools, of: str, settings: Sequence[str]) -> Group:
     group = _group(tools, of)
-    first, second = group.member("first", *settings), group.member("second", *settings)
+    first = group.member("first", *settings)
+    second = group.member("second", *settings)
     with tools.cleaned(first, second):
         group.until(2, 2)
         group.arrive("now", first, second)
@@ -97,7 +98,8 @@ def next_gen_group(tools: Tools) -> None:
 
 def _rebalance_after_exit(tools: Tools, of: str, leaves: bool) -> str:
     group = _group(tools, of)
-    first, second = group.member("first", *CLASSIC), group.member("second", *CLASSIC)
+    first = group.member("first", *CLASSIC)
+    second = group.member("second", *CLASSIC)
     with tools.cleaned(first, second):
         group.until(2, 2)
         begun = time.monotonic()

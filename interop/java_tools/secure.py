@@ -77,7 +77,8 @@ def _acls(tools: _Secured, _: Case) -> None:
 
 
 def _users(tools: _Secured, _: Case) -> None:
-    bob, login = ["--entity-type", "users", "--entity-name", "bob"], 'username="bob" password="bob-secret"'
+    bob = ["--entity-type", "users", "--entity-name", "bob"]
+    login = 'username="bob" password="bob-secret"'
     tools.run(
         "configs", "--alter", *bob, "--add-config", "SCRAM-SHA-512=[iterations=8192,password=bob-secret]"
     )

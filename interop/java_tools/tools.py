@@ -174,7 +174,8 @@ class Tools:
         """Start a tool, with `given` on its standard input."""
         server = ["--bootstrap-server", self.bootstrap] if cluster else []
         if tool == "cluster":
-            server, arguments = [*arguments, *server], ()  # only this tool needs its subcommand first
+            server = [*arguments, *server]
+            arguments = ()  # only this tool needs its subcommand first
         output = Path(self.file(""))
         with open(self.file(given), "rb") as standard_input, open(output, "wb") as stderr:
             process = subprocess.Popen(

@@ -12,7 +12,8 @@ from kafka import KafkaConsumer, TopicPartition
 
 from interop.shared.reporting import TIMEOUT
 
-_SETTLED_MS, _JOINING_MS = 50, 1000
+_SETTLED_MS = 50
+_JOINING_MS = 1000
 
 
 class ConsumerThread:

@@ -144,7 +144,8 @@ class Kcat(Client):
         how = membership(self, "static")
         first, second = (MemberSettings(how.group, how.topic, instance) for instance in "ab")
         with group_of(self, first, second) as members:
-            had, rebalances = members[1].partitions, members[0].rebalances
+            had = members[1].partitions
+            rebalances = members[0].rebalances
             members[1].close()
             members[1] = self.join(second)
             poll_until(members, lambda: members[1].partitions, "its return")
@@ -153,7 +154,8 @@ class Kcat(Client):
             expect("rebalances of the other", members[0].rebalances, rebalances)
 
     def _commit_and_resume(self) -> None:
-        topic, group = part(make_topic(self, "resume"), 0), self.at.name("resume")
+        topic = part(make_topic(self, "resume"), 0)
+        group = self.at.name("resume")
         once(self.at.bootstrap, "-P", "-t", topic, given="".join(f"{number}\n" for number in range(20)))
         for start, end in ((0, 12), (12, 20)):
             options = settings(auto_offset_reset="earliest", session_timeout_ms=6000)

@@ -16,7 +16,8 @@ from interop.targets import Unavailable
 from kraft.launch.children import reserve_port
 
 HOST = "127.0.0.1"
-USER = PASSWORD = "debezium"
+USER = "debezium"
+PASSWORD = "debezium"
 
 _PROGRAMS = ("mariadbd", "mariadb-install-db", "mariadb")
 _SMALL_FILES = ("--innodb-log-file-size=8M", "--innodb-buffer-pool-size=32M")

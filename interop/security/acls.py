@@ -6,8 +6,10 @@ from enum import IntEnum
 
 from interop.security.wire import Fields
 
-LITERAL, PREFIXED = 3, 4
-DENY, ALLOW = 2, 3
+LITERAL = 3
+PREFIXED = 4
+DENY = 2
+ALLOW = 3
 CLUSTER_NAME = "kafka-cluster"
 
 

@@ -15,9 +15,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
 HOST = "127.0.0.1"
 STORE_PASSWORD = "store-secret"
-ISSUER, AUDIENCE = "https://issuer.invalid", "kafka"
+ISSUER = "https://issuer.invalid"
+AUDIENCE = "kafka"
 
-NODE, CLIENT, STRANGER = "node", "alice", "stranger"
+NODE = "node"
+CLIENT = "alice"
+STRANGER = "stranger"
 """The owners of certificates. Another authority signs the stranger's certificate and token."""
 
 _TOKEN_SECONDS = 7200
@@ -36,7 +39,8 @@ def write_credentials(directory: Path) -> None:
 
 
 def _certificates() -> dict[str, bytes]:
-    ours, other = trustme.CA(), trustme.CA()
+    ours = trustme.CA()
+    other = trustme.CA()
     locked = serialization.BestAvailableEncryption(STORE_PASSWORD.encode())
     files = {"ca.pem": ours.cert_pem.bytes(), "other-ca.pem": other.cert_pem.bytes()}
     for name, authority in ((NODE, ours), (CLIENT, ours), (STRANGER, other)):

@@ -22,7 +22,8 @@ Fields = Mapping[str, Any]
 PATIENCE = 300.0
 """Seconds for one response, or for one condition."""
 
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.02, 2.0
+_FIRST_PAUSE = 0.02
+_LONGEST_PAUSE = 2.0
 
 
 class SetupError(Exception):
@@ -65,7 +66,8 @@ class Connection:
     async def until(self, key: ApiKey, fields: Fields, done: Callable[[Any], object]) -> Any:
         """Repeat a request until `done` accepts the response, and return that response. Raises SetupError."""
         clock = asyncio.get_running_loop().time
-        end, pause = clock() + PATIENCE, _FIRST_PAUSE
+        end = clock() + PATIENCE
+        pause = _FIRST_PAUSE
         while (response := await self.ask(key, fields)) is None or not done(response):
             if response is None or clock() > end:
                 raise SetupError(f"{APIS[key].name} got {response}"[:2000])
@@ -91,13 +93,15 @@ class Connection:
     async def aclose(self) -> None:
         """Close the connection, if it is open."""
         if self._streams is not None:
-            (_, writer), self._streams = self._streams, None
+            (_, writer) = self._streams
+            self._streams = None
             writer.close()
             with contextlib.suppress(ConnectionError):
                 await writer.wait_closed()
 
     async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        self._streams = streams = await asyncio.open_connection(HOST, self._port)
+        streams = await asyncio.open_connection(HOST, self._port)
+        self._streams = streams
         if self._user is not None:
             login = f"\0{self._user}\0{password_of(self._user)}".encode()
             for key, fields in (

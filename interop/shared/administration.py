@@ -11,9 +11,13 @@ from interop.shared.groups import group_of, membership
 from interop.shared.reporting import Deadline, expect, refused
 from interop.shared.transactions import COPY
 
-TOPIC, NEVER, NOR_THIS = "admin", "never-made", "nor-this"
-RETENTION, WEEK = "retention.ms", "604800000"
-SIZE, DEFAULT_SIZE = "max.message.bytes", "1048588"
+TOPIC = "admin"
+NEVER = "never-made"
+NOR_THIS = "nor-this"
+RETENTION = "retention.ms"
+WEEK = "604800000"
+SIZE = "max.message.bytes"
+DEFAULT_SIZE = "1048588"
 
 
 def create_topic(client: Client) -> None:

@@ -85,7 +85,8 @@ def consume(client: Client) -> None:
 
 def consume_from_timestamp(client: Client) -> None:
     """Consume from a timestamp in the middle of partition 0."""
-    topic, wanted = client.at.name("data"), client.rows[0::PARTITIONS]
+    topic = client.at.name("data")
+    wanted = client.rows[0::PARTITIONS]
     middle = len(wanted) // 2
     # A timestamp between two records must select the later record.
     offset = client.offset_for_time(topic, wanted[middle].timestamp - 1)

@@ -147,7 +147,8 @@ def static_membership(client: Client) -> None:
     how = membership(client, "static")
     with group_of(client, replace(how, instance="a"), replace(how, instance="b")) as members:
         first, second = members
-        had, rebalances = second.partitions, first.rebalances
+        had = second.partitions
+        rebalances = first.rebalances
         second.close()
         members[1] = client.join(replace(how, instance="b"))
         poll_until(members, lambda: members[1].partitions, "its return")

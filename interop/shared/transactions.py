@@ -9,7 +9,8 @@ from interop.shared.data import make_topic, read_numbers, send_numbers
 from interop.shared.groups import poll_until
 from interop.shared.reporting import Deadline, expect, refused
 
-COUNT, BATCH = 30, 10
+COUNT = 30
+BATCH = 10
 COPY = "copy"
 """The transactional id and group id of `transactions_copy`."""
 
@@ -74,7 +75,8 @@ def read_committed(client: Client) -> None:
 
 def fenced_producer(client: Client) -> None:
     """A second producer with the same transactional id fences the first."""
-    topic, name = make_topic(client, "fenced"), client.at.name("fenced")
+    topic = make_topic(client, "fenced")
+    name = client.at.name("fenced")
     with contextlib.closing(client.transactional(name)) as first:
         first.begin()
         first.send(topic, [1])

@@ -78,7 +78,8 @@ async def _committed(client: Client) -> list[bytes]:
 
 @contextlib.asynccontextmanager
 async def _connect(jars: Path, directory: Path, cluster: Target, client: Client) -> AsyncIterator[_Pipe]:
-    lines, copy = directory / "input.txt", directory / "output.txt"
+    lines = directory / "input.txt"
+    copy = directory / "output.txt"
     lines.touch()
     copy.touch()
 
@@ -128,7 +129,8 @@ async def _mirror_maker(
     ):
         clusters = (cluster, kafka) if is_to_kafka else (kafka, cluster)
         source, copy = (client, of_kafka) if is_to_kafka else (of_kafka, client)
-        replicas, topics = clusters[0].replication_factor, [_TOPIC]
+        replicas = clusters[0].replication_factor
+        topics = [_TOPIC]
         await create_topic(source, _TOPIC, partitions=3, replication_factor=replicas)
         settings = dict(_MIRRORING)
         if (

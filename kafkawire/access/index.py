@@ -81,13 +81,17 @@ class AclIndex:
         changes = {acl: added for acl, added in changes.items() if added != (acl in self)}
         if not changes:
             return self
-        by_principal, by_subject = MapWriter(self._by_principal), MapWriter(self._by_subject)
-        patterns, lengths = MapWriter(self._patterns), self._prefix_lengths.copy()
+        by_principal = MapWriter(self._by_principal)
+        by_subject = MapWriter(self._by_subject)
+        patterns = MapWriter(self._patterns)
+        lengths = self._prefix_lengths.copy()
         groups: dict[str, MapWriter[Acl, None]] = {}
         index = AclIndex()
         index._count = self._count
         for acl, added in changes.items():
-            pattern, principal, step = acl[:3], acl.principal, 1 if added else -1
+            pattern = acl[:3]
+            principal = acl.principal
+            step = 1 if added else -1
             if principal not in groups:
                 groups[principal] = MapWriter(self._by_principal.get(principal, EMPTY_MAP))
             alike = by_subject.get((pattern, principal)) or ()
@@ -103,8 +107,10 @@ class AclIndex:
             index._count += step
         for principal, group in groups.items():
             by_principal.set_unless_empty(principal, group.result)
-        index._by_principal, index._by_subject = by_principal.result, by_subject.result
-        index._patterns, index._prefix_lengths = patterns.result, +lengths
+        index._by_principal = by_principal.result
+        index._by_subject = by_subject.result
+        index._patterns = patterns.result
+        index._prefix_lengths = +lengths
         return index
 
 

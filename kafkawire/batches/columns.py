@@ -43,7 +43,8 @@ def read_columns(payload: Buffer, header: BatchHeader, position: int | None = No
     The kernel reads only `bytes`. If the payload is a view of `bytes`, its `position` in them saves a copy.
     Raises KafkaError(INVALID_RECORD).
     """
-    count, is_dense = header.record_count, has_every_offset(header)
+    count = header.record_count
+    is_dense = has_every_offset(header)
     offsets = range(header.base_offset, header.next_offset)
     columns = None
     if is_dense and not IS_COMPILED:
@@ -51,7 +52,8 @@ def read_columns(payload: Buffer, header: BatchHeader, position: int | None = No
     if columns is None:
         data = payload.obj if isinstance(payload, memoryview) else None
         if position is None or not isinstance(data, bytes):
-            data, position = bytes(payload), 0
+            data = bytes(payload)
+            position = 0
         base_offset = None if is_dense else header.base_offset
         sparse, timestamps, keys, values, headers = decode_columns(
             data, count, base_offset, header.base_timestamp, position, position + len(payload)

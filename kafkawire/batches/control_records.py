@@ -53,7 +53,8 @@ def build_control_batch(
 
 def parse_control_record(record: DecodedRecord) -> ControlRecord:
     """Parse the record of a control batch. Raises KafkaError(INVALID_RECORD)."""
-    key, value = record.key, record.value
+    key = record.key
+    value = record.value
     if key is None or len(key) < _CONTROL_KEY.size or value is None or len(value) < _CONTROL_VALUE.size:
         raise _invalid("a control record without its fields")
     version, kind = _CONTROL_KEY.unpack_from(key)

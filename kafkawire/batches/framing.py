@@ -17,7 +17,10 @@ from kafkawire.compression import Compression, has_linked_blocks
 _LZ4: Final = Compression.LZ4.value
 _MAGIC: Final = b"\x04\x22\x4d\x18"
 _FLAGS_AT: Final = 4
-_BLOCK_CHECKSUMS, _CONTENT_SIZE, _CONTENT_CHECKSUM, _DICTIONARY = 0x10, 0x08, 0x04, 0x01
+_BLOCK_CHECKSUMS = 0x10
+_CONTENT_SIZE = 0x08
+_CONTENT_CHECKSUM = 0x04
+_DICTIONARY = 0x01
 _SHORTEST_HEADER: Final = 7
 _STORED: Final = 0x8000_0000
 _COMPRESSED_NOTHING: Final = 1

@@ -180,7 +180,8 @@ def headers(buffer: Buffer) -> Iterator[tuple[int, BatchHeader]]:
 
 def size_of_batches(buffer: Buffer, count: int) -> int:
     """Bytes of the first `count` batches by their length fields; all bytes if no whole header follows."""
-    position, size = 0, len(buffer)
+    position = 0
+    size = len(buffer)
     while size - position >= BATCH_OVERHEAD:
         if not count:
             return position

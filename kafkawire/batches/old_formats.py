@@ -49,7 +49,8 @@ def as_record_batches(data: memoryview, limit: int | None = None) -> memoryview:
     Stops after `limit` converted bytes, and before a corrupt old entry. If that entry is the first, raises
     KafkaError with its offset.
     """
-    position, last = 0, len(data) - _ENTRY.size
+    position = 0
+    last = len(data) - _ENTRY.size
     while position <= last:
         _, size, _, magic = _ENTRY.unpack_from(data, position)
         if magic in _OLD:
@@ -98,7 +99,8 @@ def _entries(data: memoryview) -> Iterator[memoryview]:
 def _unwrapped(entry: memoryview) -> tuple[list[_Message], int]:
     """The records of an entry with their absolute offsets, and their decompressed bytes."""
     wrapper = _message(entry)
-    codec, packed = wrapper.attributes & COMPRESSION_MASK, wrapper.value or b""
+    codec = wrapper.attributes & COMPRESSION_MASK
+    packed = wrapper.value or b""
     if codec == Compression.NONE:
         return [wrapper], len(entry)
     if codec > Compression.LZ4:
@@ -119,7 +121,8 @@ def _unwrapped(entry: memoryview) -> tuple[list[_Message], int]:
 
 def _message(entry: memoryview) -> _Message:
     offset, _, _, magic = _ENTRY.unpack_from(entry)
-    attributes, position = entry[_ENTRY.size], _ENTRY.size + 1
+    attributes = entry[_ENTRY.size]
+    position = _ENTRY.size + 1
     try:
         timestamp = _TIMESTAMP.unpack_from(entry, position)[0] if magic else _NO_TIMESTAMP
         key, position = _field(entry, position + magic * _TIMESTAMP.size)

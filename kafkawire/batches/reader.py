@@ -78,11 +78,14 @@ def records_section(
 def parse_records(payload: bytes, header: BatchHeader) -> Iterator[DecodedRecord]:
     """Decode a decompressed records section, a few records at a time; raises KafkaError(INVALID_RECORD)."""
     append_time = header.max_timestamp if header.attributes & LOG_APPEND_TIME else None
-    start, left = 0, header.record_count
+    start = 0
+    left = header.record_count
     while True:
-        count, end = left, len(payload)
+        count = left
+        end = len(payload)
         if left > _DECODED_AT_ONCE:
-            count, end = _DECODED_AT_ONCE, record_starts(payload, start, _DECODED_AT_ONCE)[-1]
+            count = _DECODED_AT_ONCE
+            end = record_starts(payload, start, _DECODED_AT_ONCE)[-1]
         offsets, timestamps, keys, values, headers = decode_columns(
             payload, count, header.base_offset, header.base_timestamp, start, end
         )
@@ -90,7 +93,8 @@ def parse_records(payload: bytes, header: BatchHeader) -> Iterator[DecodedRecord
             timestamp = timestamps[index] if append_time is None else append_time
             fields = (offsets[index], timestamp, keys[index], values[index], [*headers[index]])
             yield tuple.__new__(DecodedRecord, fields)
-        start, left = end, left - count
+        start = end
+        left = left - count
         if not left:
             return
 

@@ -54,11 +54,13 @@ def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[Ra
     Raises KafkaError(INVALID_RECORD) for lengths, counts or offsets that do not fit the batch.
     """
     cursor = RecordCursor(payload, header.record_count, header.last_offset_delta)
-    base_offset, base_timestamp = header.base_offset, header.base_timestamp
+    base_offset = header.base_offset
+    base_timestamp = header.base_timestamp
     while cursor.next_step():
         while cursor.advance():
             start = cursor.start
-            encoded, key_at = cursor.piece(start, cursor.end), cursor.key_at - start
+            encoded = cursor.piece(start, cursor.end)
+            key_at = cursor.key_at - start
             fields = (
                 base_offset + cursor.offset_delta,
                 base_timestamp + cursor.timestamp_delta,
@@ -91,7 +93,8 @@ def shortened_batch(
     header: BatchHeader, count: int, largest_timestamp: int, section: bytes, delete_horizon_ms: int | None
 ) -> bytes:
     """Like `rebuild_batch`, given only the number of kept records and their largest timestamp (ms)."""
-    attributes, base_timestamp = header.attributes, header.base_timestamp
+    attributes = header.attributes
+    base_timestamp = header.base_timestamp
     if delete_horizon_ms is not None:
         attributes |= DELETE_HORIZON
         base_timestamp = delete_horizon_ms

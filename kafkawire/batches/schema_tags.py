@@ -37,7 +37,8 @@ def other_tags(section: Buffer, count: int, field: str, known: Container[bytes])
     Raises KafkaError(INVALID_RECORD) unless `section` consists of `count` records.
     """
     found: FoundTags = []
-    cursor, work = RecordCursor(section, count, ANY_OFFSETS, step=1000), 0
+    cursor = RecordCursor(section, count, ANY_OFFSETS, step=1000)
+    work = 0
     while True:
         # Copying a window takes as long as reading some records.
         work += max(find_other_tags(cursor, field, known, found), 32)

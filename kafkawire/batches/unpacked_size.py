@@ -20,7 +20,9 @@ LARGEST_RATIOS: Final[dict[int, int]] = {
 }
 """The most bytes that one compressed byte can stand for, by codec."""
 
-_GZIP, _LZ4, _ZSTD = Compression.GZIP.value, Compression.LZ4.value, Compression.ZSTD.value
+_GZIP = Compression.GZIP.value
+_LZ4 = Compression.LZ4.value
+_ZSTD = Compression.ZSTD.value
 _ZSTD_BLOCK: Final = 128 * 1024
 _ZSTD_REPEATED_BYTE: Final = 2
 _FLAGS_AT: Final = BATCH_OVERHEAD + 4

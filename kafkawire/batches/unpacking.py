@@ -115,7 +115,8 @@ def _gunzip_quickly(data: memoryview, limit: int) -> bytes | None:
 
 
 def _gunzip(data: memoryview, output: memoryview, *, is_one_member: bool = False) -> int:
-    size = position = 0
+    size = 0
+    position = 0
     member = zlib.decompressobj(GZIP_WINDOW)
     if not data:
         raise corrupt("no gzip header")

@@ -92,7 +92,8 @@ def _read_items(source: FunctionSource, item: WireType) -> None:
 
 def _read_tagged_fields(source: FunctionSource) -> None:
     """Append the statements that read known tagged fields and skip all others."""
-    varint, error = source.name(read_unsigned), source.name(invalid)
+    varint = source.name(read_unsigned)
+    error = source.name(invalid)
     source.line(f"tags, at = {varint}(data, at)")
     source.line("budget.spend(tags)")
     with source.block("for number in range(tags)"):

@@ -81,7 +81,8 @@ def _write_items(source: FunctionSource, item: WireType, items: str, out: str) -
 
 def _write_tagged_fields(source: FunctionSource) -> None:
     """Append the statements that write the tagged fields which differ from their defaults."""
-    varint, defaults = source.name(unsigned), source.name(source.layout.struct())
+    varint = source.name(unsigned)
+    defaults = source.name(source.layout.struct())
     source.line("tagged = []")
     for tag, (name, kind) in source.layout.tagged.items():
         with source.block(f"if message.{name} != {defaults}.{name}"):

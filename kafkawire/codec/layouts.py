@@ -74,7 +74,8 @@ _SCALARS: Final = {str: "string", bytes: "bytes", UUID: "uuid", AbstractSet[int]
 def layout_of(struct: type[Message], version: int, flexible: bool) -> Layout:
     """The layout of a struct. A flexible version has compact lengths and tagged fields (KIP-482)."""
     hints = get_type_hints(struct, include_extras=True)
-    fields, tagged = {}, {}
+    fields = {}
+    tagged = {}
     for name in struct.__struct_fields__:
         marks = _marks(hints[name])
         if marks[Since].version <= version <= marks[Until].version:

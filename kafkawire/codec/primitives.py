@@ -95,7 +95,8 @@ def read_unsigned(data: Buffer, position: int) -> tuple[int, int]:
 
     Raises KafkaError(INVALID_REQUEST) for more than 32 bits, IndexError at the end of the data.
     """
-    value = shift = 0
+    value = 0
+    shift = 0
     while shift < 35:
         byte = data[position]
         position += 1

@@ -36,7 +36,8 @@ def escaped_properties(text: str) -> Iterator[tuple[int, str, str]]:
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
     """Numbered lines, with backslash continuations joined and comments and blank lines dropped."""
-    joined, start = "", 0
+    joined = ""
+    start = 0
     for number, raw in enumerate(re.split(r"\r\n?|\n", text), 1):
         line = raw.lstrip()
         if not joined:

@@ -71,12 +71,14 @@ class TopicsReader[T]:
 
     def _count(self, body: memoryview, position: int) -> tuple[int, int]:
         if self._compact:
-            topics, position = body[position], position + 1
+            topics = body[position]
+            position = position + 1
             if topics > 0x7F:
                 topics, position = read_unsigned(body, position - 1)
             topics -= 1
         else:
-            (topics,), position = _INT32.unpack_from(body, position), position + 4
+            (topics,) = _INT32.unpack_from(body, position)
+            position = position + 4
         if not 0 <= topics <= self._most:
             raise invalid(f"{topics} topics")
         return topics, position
@@ -86,22 +88,26 @@ class TopicsReader[T]:
         if self._by_id:
             length = 16
         elif self._compact:
-            length, start = body[start], start + 1
+            length = body[start]
+            start = start + 1
             if length > 0x7F:
                 length, start = read_unsigned(body, start - 1)
             length -= 1
         else:
-            (length,), start = _INT16.unpack_from(body, start), start + 2
+            (length,) = _INT16.unpack_from(body, start)
+            start = start + 2
         if not 0 <= length <= MAX_STRING_BYTES:
             raise invalid(f"a topic name of {length} bytes")
         end = start + length
         if self._compact:
-            count, position = body[end], end + 1
+            count = body[end]
+            position = end + 1
             if count > 0x7F:
                 count, position = read_unsigned(body, end)
             count -= 1
         else:
-            (count,), position = _INT32.unpack_from(body, end), end + 4
+            (count,) = _INT32.unpack_from(body, end)
+            position = end + 4
         if not 0 <= count <= self._most - earlier:
             raise invalid(f"{count} partitions")
         topic = body[start:end].tobytes()

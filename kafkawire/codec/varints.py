@@ -54,7 +54,8 @@ def read_varlong(data: Buffer, position: int) -> tuple[int, int]:
 
 
 def _read_long(data: Buffer, position: int, bits: int) -> tuple[int, int]:
-    value = shift = 0
+    value = 0
+    shift = 0
     while shift < bits:
         byte = data[position]
         position += 1

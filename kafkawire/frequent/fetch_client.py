@@ -154,7 +154,8 @@ def _read_partition(version: int, topic: TopicRef, reader: FieldReader) -> Fetch
     records = reader.nullable_bytes() or memoryview(b"")
     received = Received(records, reader.position - len(records))
     tags = reader.tags()
-    diverging, leader = tags.get(0), tags.get(1)
+    diverging = tags.get(0)
+    leader = tags.get(1)
     return FetchResult(
         topic,
         partition,

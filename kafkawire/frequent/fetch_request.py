@@ -153,7 +153,8 @@ def _read_flexible(
 def _read_plain(
     version: int, body: memoryview, position: int, topic: TopicRef, count: int, into: list[FetchPartition]
 ) -> int:
-    epoch = log_start = -1
+    epoch = -1
+    log_start = -1
     while count:
         count -= 1
         if version >= 9:

@@ -122,7 +122,9 @@ def _decode[R](api: Api, version: int, body: memoryview, read: Callable[[int, Fi
 
 
 def _heartbeat(version: int, reader: FieldReader) -> HeartbeatRequest:
-    group_id, generation, member_id = reader.string(), reader.int32(), reader.string()
+    group_id = reader.string()
+    generation = reader.int32()
+    member_id = reader.string()
     instance_id = reader.nullable_string() if version >= 3 else None
     if version >= 4:
         reader.skip_tags()
@@ -130,7 +132,9 @@ def _heartbeat(version: int, reader: FieldReader) -> HeartbeatRequest:
 
 
 def _offset_commit(version: int, reader: FieldReader) -> OffsetCommitRequest:
-    group_id, generation, member_id = reader.string(), reader.int32(), reader.string()
+    group_id = reader.string()
+    generation = reader.int32()
+    member_id = reader.string()
     instance_id = reader.nullable_string() if version >= 7 else None
     retention_ms = reader.int64() if version <= 4 else -1
     topics = read_topics(reader, version, MAX_COMMITTED_PARTITIONS, CommittedTopic, CommittedPartition)

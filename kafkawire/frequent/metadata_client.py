@@ -140,7 +140,8 @@ def _read_partition(version: int, reader: FieldReader) -> PartitionMetadata:
         error_code, index, leader, epoch = reader.fields(_PARTITION_7)
     else:
         error_code, index, leader = reader.fields(_PARTITION_1)
-    replicas, isr = reader.int32s(), reader.int32s()
+    replicas = reader.int32s()
+    isr = reader.int32s()
     offline = reader.int32s() if version >= 5 else ()
     reader.tags()
     return PartitionMetadata(error_code, index, leader, epoch, replicas, isr, offline)

@@ -139,9 +139,11 @@ def decode_single_batch(version: int, body: memoryview) -> ProduceRequest | None
         size_at = topic_end + _COUNT_AND_INDEX_SIZE
         # All three branches read the batch's size. The first two save the call for batches below 16 KiB.
         if first_byte <= _SEVEN_BITS:
-            compact_size, batch_at = first_byte, size_at + 1
+            compact_size = first_byte
+            batch_at = size_at + 1
         elif second_byte <= _SEVEN_BITS:
-            compact_size, batch_at = (first_byte & _SEVEN_BITS) | (second_byte << 7), size_at + 2
+            compact_size = (first_byte & _SEVEN_BITS) | (second_byte << 7)
+            batch_at = size_at + 2
         else:
             compact_size, batch_at = read_unsigned(body, size_at)
         batch_end = batch_at + (compact_size - 1)
@@ -177,10 +179,12 @@ def _read_flexible(
     while count:
         count -= 1
         (index,) = _INT32.unpack_from(body, position)
-        length, position = body[position + 4], position + 5
+        length = body[position + 4]
+        position = position + 5
         if length > 0x7F:
             if (second := body[position]) <= 0x7F:  # up to 16 KiB: most batches
-                length, position = length & 0x7F | second << 7, position + 1
+                length = length & 0x7F | second << 7
+                position = position + 1
             else:
                 length, position = read_unsigned(body, position - 1)
         records = None

@@ -79,35 +79,43 @@ class RecordCursor:
         try:
             length: i64 = data[at]
             if not length & _LONG_OR_NEGATIVE:
-                length, at = length >> 1, at + 1
+                length = length >> 1
+                at = at + 1
             elif not length & 1 and (high := data[at + 1]) < 0x80:
-                length, at = (length >> 1) + high * 64 - 64, at + 2
+                length = (length >> 1) + high * 64 - 64
+                at = at + 2
             else:
                 length, at = varint(data, at)
             end: i64 = at + length
 
             delta: i64 = data[at + 1]  # after the attributes, in which no bit has a meaning
             if not delta & _LONG_OR_NEGATIVE:
-                delta, at = delta >> 1, at + 2
+                delta = delta >> 1
+                at = at + 2
             elif not delta & 1 and (high := data[at + 2]) < 0x80:
-                delta, at = (delta >> 1) + high * 64 - 64, at + 3
+                delta = (delta >> 1) + high * 64 - 64
+                at = at + 3
             else:
                 delta, at = varlong(data, at + 1)
             self.timestamp_delta = delta
 
             delta = data[at]
             if not delta & _LONG_OR_NEGATIVE:
-                delta, at = delta >> 1, at + 1
+                delta = delta >> 1
+                at = at + 1
             elif not delta & 1 and (high := data[at + 1]) < 0x80:
-                delta, at = (delta >> 1) + high * 64 - 64, at + 2
+                delta = (delta >> 1) + high * 64 - 64
+                at = at + 2
             else:
                 delta, at = varint(data, at)
 
             size: i64 = data[at]
             if not size & _LONG_OR_NEGATIVE:
-                size, at = size >> 1, at + 1
+                size = size >> 1
+                at = at + 1
             elif size == _NULL:
-                size, at = -1, at + 1
+                size = -1
+                at = at + 1
             else:
                 size, at = self.length_at(at)
             self.key_at = at
@@ -118,9 +126,11 @@ class RecordCursor:
             if at >= WINDOW_BYTES - 1 or (size := data[at]) & 1:
                 size, at = self.length_at(at)
             elif size < 0x80:
-                size, at = size >> 1, at + 1
+                size = size >> 1
+                at = at + 1
             elif (high := data[at + 1]) < 0x80:
-                size, at = (size >> 1) + high * 64 - 64, at + 2
+                size = (size >> 1) + high * 64 - 64
+                at = at + 2
             else:
                 size, at = self.length_at(at)
             if size > 0:

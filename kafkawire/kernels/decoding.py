@@ -59,7 +59,8 @@ def decode_columns(
             if size < 64:
                 at = end + 1
             elif size < 128 and (high := data[end + 1]) < 128:
-                size, at = size - 64 + high * 64, end + 2
+                size = size - 64 + high * 64
+                at = end + 2
             else:
                 size, at = varint(data, end)
             end = at + size
@@ -71,7 +72,8 @@ def decode_columns(
                 else:
                     delta, at = varlong(data, at + 1)
                 if delta != last_delta:
-                    last_delta, timestamp = delta, base_timestamp + int(delta)
+                    last_delta = delta
+                    timestamp = base_timestamp + int(delta)
                 timestamps[index] = timestamp
             else:
                 at += 2

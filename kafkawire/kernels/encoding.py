@@ -28,7 +28,9 @@ def encode_records(records: list[Any]) -> tuple[bytes, Any]:
     The first record has the base timestamp. Adjacent records reuse their encoded timestamp and headers.
     """
     varints = _VARINTS
-    base_timestamp = max_timestamp = last_timestamp = records[0][0]
+    base_timestamp = records[0][0]
+    max_timestamp = base_timestamp
+    last_timestamp = base_timestamp
     stamp = b"\x00\x00"  # the attributes and the timestamp delta
     stamp_size: i64 = len(stamp)
     last_headers: Any = ()
@@ -41,27 +43,34 @@ def encode_records(records: list[Any]) -> tuple[bytes, Any]:
     for index in range(count):
         record = records[index]
         if len(record) == 3:
-            timestamp, key, value = record[0], record[1], record[2]
+            timestamp = record[0]
+            key = record[1]
+            value = record[2]
             tail = _NO_HEADERS
         else:
             timestamp, key, value, headers = record
             if headers is not last_headers and headers != last_headers:
-                last_headers, encoded_headers = headers, _encode_headers(headers)
+                last_headers = headers
+                encoded_headers = _encode_headers(headers)
             tail = encoded_headers
         if timestamp is not last_timestamp and timestamp != last_timestamp:
-            last_timestamp, max_timestamp = timestamp, max(max_timestamp, timestamp)
+            last_timestamp = timestamp
+            max_timestamp = max(max_timestamp, timestamp)
             stamp = b"\x00" + zigzag(timestamp - base_timestamp)
             stamp_size = len(stamp)
 
         offset = varints[index] if index < _SHORT else _varint(index)
         if key is None:
-            key_field, key_size = _NULL, 1
+            key_field = _NULL
+            key_size = 1
         else:
             size = len(key)
             key_field = (varints[size] if size < _SHORT else _varint(size)) + key
             key_size = len(key_field)
         if value is None:
-            value, size, value_length = b"", 0, _NULL
+            value = b""
+            size = 0
+            value_length = _NULL
         else:
             size = len(value)
             value_length = varints[size] if size < _SHORT else _varint(size)
@@ -88,7 +97,8 @@ def _varint(number: i64) -> bytes:
     """Encode a length or a count."""
     if number < _SHORT:
         return _VARINTS[number]
-    encoded, rest = b"", number * 2
+    encoded = b""
+    rest = number * 2
     while rest > 0x7F:
         encoded += _BYTES[rest & 0x7F | 0x80]
         rest >>= 7

@@ -86,8 +86,10 @@ class FieldReader:
         length = self._varint() - 1 if self._compact else self.int16()
         if length == -1:
             return None
-        data, position = self._data, self.position
-        self.position = end = position + length
+        data = self._data
+        position = self.position
+        end = position + length
+        self.position = end
         if not 0 <= length <= _LONGEST_TEXT or end > len(data):
             raise invalid(f"a text of {length} bytes")
         return str(data[position:end], "utf-8") if length else ""

@@ -35,14 +35,16 @@ class RecordFilter:
 
     def sift(self, cursor: RecordCursor) -> None:
         """Filter the records of one step. Adjacent survivors are copied together."""
-        keys, run_start = self._keys, cursor.end
+        keys = self._keys
+        run_start = cursor.end
         while cursor.advance():
             delta: int = cursor.offset_delta
             offset = self._base_offset + delta
             if offset < self._keep_from:
                 is_removed = keys is None or cursor.key_length < 0 or keys.is_replaced(cursor, offset)
                 if not is_removed and cursor.value_length < 0 and self._purges_tombstones:
-                    is_removed = self.has_purged = True
+                    is_removed = True
+                    self.has_purged = True
                 if is_removed:
                     _copy(cursor, run_start, cursor.start, self.section)
                     run_start = cursor.end
@@ -57,7 +59,8 @@ class RecordFilter:
 
 def shift_timestamps(shift: int, section: bytearray, cursor: RecordCursor) -> None:
     """Append the records of one step to `section`, with `shift` added to their timestamp deltas."""
-    delta, prefix = 0, b""
+    delta = 0
+    prefix = b""
     while cursor.advance():
         if cursor.timestamp_delta != delta or not prefix:
             delta = cursor.timestamp_delta

@@ -120,8 +120,10 @@ class KeyMap:
         """
         is_short = cursor.key_length <= _LONGEST_SIPHASHED
         low, high, second = self._siphash(cursor) if is_short else self._blake2b(cursor)
-        table, at = self._table, low % self._slots * _SLOT_BYTES
-        tag, high_half = low >> 24 or 1, high >> 2
+        table = self._table
+        at = low % self._slots * _SLOT_BYTES
+        tag = low >> 24 or 1
+        high_half = high >> 2
         while stored := table[at]:
             if stored == tag:
                 entry: i64 = table[at + 1] | table[at + 2] << 8 | table[at + 3] << 16 | table[at + 4] << 24
@@ -133,22 +135,31 @@ class KeyMap:
         if not adds or entry == self._capacity:
             return -1, -1, high_half
         self._count += 1
-        table[at], table[at + 1], table[at + 2] = tag, entry & 0xFF, entry >> 8 & 0xFF
-        table[at + 3], table[at + 4] = entry >> 16 & 0xFF, entry >> 24
+        table[at] = tag
+        table[at + 1] = entry & 0xFF
+        table[at + 2] = entry >> 8 & 0xFF
+        table[at + 3] = entry >> 16 & 0xFF
+        table[at + 4] = entry >> 24
         self._words[2 * entry + 1] = second
         return entry, -1, high_half
 
     def _siphash(self, cursor: RecordCursor) -> tuple[i64, i64, i64]:
         """The key's hash, in parts of 32, 32 and 62 bits."""
-        data, start, end = cursor.window, cursor.key_at, cursor.key_at + cursor.key_length
+        data = cursor.window
+        start = cursor.key_at
+        end = cursor.key_at + cursor.key_length
         if end > WINDOW_BYTES:
-            data, start, end = cursor.piece(start, end), 0, cursor.key_length
+            data = cursor.piece(start, end)
+            start = 0
+            end = cursor.key_length
         first, second = siphash(self._key0, self._key1, data, start, end)
         return i64(first & _LOW_HALF), i64(first >> 32), i64(second >> 2)
 
     def _blake2b(self, cursor: RecordCursor) -> tuple[i64, i64, i64]:
         """Like `_siphash`."""
-        hashed, start, end = self._new_blake2b(), cursor.key_at, cursor.key_at + cursor.key_length
+        hashed = self._new_blake2b()
+        start = cursor.key_at
+        end = cursor.key_at + cursor.key_length
         hashed.update(cursor.window[start:end] if end <= WINDOW_BYTES else cursor.view(start, end))
         low, high, second = _DIGEST.unpack(hashed.digest())
         return low, high, second >> 2

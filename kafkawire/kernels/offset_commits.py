@@ -31,7 +31,8 @@ def read_topics(
     """Read a request's topics as named tuples of the two types. Raises as `FieldReader`."""
     topics = []
     for _ in reader.required_items(most_partitions):
-        name, topic_id = "", None
+        name = ""
+        topic_id = None
         if version < _TOPIC_IDS:
             name = reader.string()
         elif (raw_id := reader.uuid()) != _NO_TOPIC_ID:
@@ -41,7 +42,8 @@ def read_topics(
             if version >= _LEADER_EPOCHS:
                 index, offset, epoch = reader.fields(_INDEX_OFFSET_EPOCH)
             else:
-                (index, offset), epoch = reader.fields(_INDEX_OFFSET), -1
+                (index, offset) = reader.fields(_INDEX_OFFSET)
+                epoch = -1
             partitions.append(_new_tuple(partition_type, (index, offset, epoch, reader.nullable_string())))
             reader.skip_tags()
         most_partitions -= len(partitions)

@@ -14,8 +14,10 @@ _WORD: Final[u64] = 0xFFFF_FFFF_FFFF_FFFF
 
 def siphash(key0: u64, key1: u64, data: bytes, start: i64, end: i64) -> tuple[u64, u64]:
     """The hash of `data[start:end]`. The words of the key and of the hash are little-endian."""
-    a, b = key0 ^ 0x736F6D6570736575, key1 ^ 0x646F72616E646F6D ^ 0xEE
-    c, d = key0 ^ 0x6C7967656E657261, key1 ^ 0x7465646279746573
+    a = key0 ^ 0x736F6D6570736575
+    b = key1 ^ 0x646F72616E646F6D ^ 0xEE
+    c = key0 ^ 0x6C7967656E657261
+    d = key1 ^ 0x7465646279746573
     at = start
     while at <= end:
         word: u64 = 0
@@ -36,10 +38,12 @@ def siphash(key0: u64, key1: u64, data: bytes, start: i64, end: i64) -> tuple[u6
 
 def _rounds(count: i64, a: u64, b: u64, c: u64, d: u64) -> tuple[u64, u64, u64, u64]:
     for _ in range(count):
-        a, c = (a + b) & _WORD, (c + d) & _WORD
+        a = (a + b) & _WORD
+        c = (c + d) & _WORD
         b = (b << 13 & _WORD | b >> 51) ^ a
         d = (d << 16 & _WORD | d >> 48) ^ c
-        a, c = ((a << 32 | a >> 32) + d) & _WORD, (c + b) & _WORD
+        a = ((a << 32 | a >> 32) + d) & _WORD
+        c = (c + b) & _WORD
         b = (b << 17 & _WORD | b >> 47) ^ c
         d = (d << 21 & _WORD | d >> 43) ^ a
         c = c << 32 & _WORD | c >> 32

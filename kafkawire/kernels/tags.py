@@ -25,7 +25,8 @@ def find_other_tags(
 
     Returns the number of records and headers that were read.
     """
-    of_keys, name = field == "key", f"__{field}_schema_id".encode()
+    of_keys = field == "key"
+    name = f"__{field}_schema_id".encode()
     before = cursor.passed
     header_work: i64 = 0
     known_headers = b""
@@ -57,16 +58,21 @@ def _skip_known(
     This shortcut reads only the fields that lead to the tag, which halves the uncompiled cost. The cursor
     judges the record at which the shortcut stops.
     """
-    data, passed, step_end, start = cursor.window, cursor.passed, cursor.step_end, cursor.end
+    data = cursor.window
+    passed = cursor.passed
+    step_end = cursor.step_end
+    start = cursor.end
     size: i64 = len(data)
     low: i64
     high: i64
     try:
         while passed < step_end:
             if (low := data[start]) < 0x80:
-                length, at = _SHORT[low], start + 1
+                length = _SHORT[low]
+                at = start + 1
             elif (high := data[start + 1]) < 0x80:
-                length, at = _SHORT[high * 0x80 + low - 0x80], start + 2
+                length = _SHORT[high * 0x80 + low - 0x80]
+                at = start + 2
             else:
                 length, at = varint(data, start)
             end = at + length
@@ -76,21 +82,25 @@ def _skip_known(
             )
             at = at + 1 if data[at] < 0x80 else at + 2 if data[at + 1] < 0x80 else varint(data, at)[1]
             if (low := data[at]) < 0x80:
-                key_length, key_at = _SHORT[low], at + 1
+                key_length = _SHORT[low]
+                key_at = at + 1
             else:
                 key_length, key_at = varint(data, at)
             at = key_at + key_length if key_length > 0 else key_at
             if (low := data[at]) < 0x80:
-                length, at = _SHORT[low], at + 1
+                length = _SHORT[low]
+                at = at + 1
             elif (high := data[at + 1]) < 0x80:
-                length, at = _SHORT[high * 0x80 + low - 0x80], at + 2
+                length = _SHORT[high * 0x80 + low - 0x80]
+                at = at + 2
             else:
                 length, at = varint(data, at)
             headers_at = at + length if length > 0 else at
             if not headers_at < end <= size:
                 break
             if of_keys:
-                length, at = key_length, key_at
+                length = key_length
+                at = key_at
             if data[headers_at] and data.find(name, headers_at, end) >= 0:
                 if data[headers_at:end] != known_headers:
                     break
@@ -98,10 +108,12 @@ def _skip_known(
                 width = GUID_BYTES if data[at] else ID_BYTES
                 if length < width or data[at : at + width] not in known:
                     break
-            passed, start = passed + 1, end
+            passed = passed + 1
+            start = end
     except IndexError:
         pass  # the window ends within the record
-    cursor.passed, cursor.end = passed, start
+    cursor.passed = passed
+    cursor.end = start
 
 
 def _tag_at(cursor: RecordCursor, at: i64, length: i64) -> bytes:

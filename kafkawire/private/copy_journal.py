@@ -77,7 +77,8 @@ class OffsetSet:
     def missing_in(self, offsets: range) -> list[range]:
         """The parts of `offsets` that the set lacks."""
         self._ranges.sort(key=lambda known: known.start)
-        missing, start = [], offsets.start
+        missing = []
+        start = offsets.start
         for known in self._ranges:
             missing.append(range(start, min(known.start, offsets.stop)))
             start = max(start, known.stop)

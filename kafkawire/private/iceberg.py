@@ -126,7 +126,8 @@ class TableFileRange(msgspec.Struct, frozen=True):
     """Whether the broker refuses a file that it cannot verify, with CORRUPT_MESSAGE."""
 
 
-_DESCRIBE, _READ = AclOperation.DESCRIBE, AclOperation.READ
+_DESCRIBE = AclOperation.DESCRIBE
+_READ = AclOperation.READ
 
 LIST_TABLES: Final = PrivateCall(
     "iceberg.list", Nothing, list[TableStatus], _DESCRIBE, changes=False, is_checked_by_handler=True

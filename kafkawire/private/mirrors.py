@@ -393,7 +393,8 @@ class RangeComparison(msgspec.Struct, frozen=True):
     differs: bool = False
 
 
-_ALTER, _DESCRIBE = AclOperation.ALTER, AclOperation.DESCRIBE
+_ALTER = AclOperation.ALTER
+_DESCRIBE = AclOperation.DESCRIBE
 
 PUT_MIRROR: Final = PrivateCall(
     "mirrors.put", PutMirror, MirrorPlan, _ALTER, changes=True, audited=PutMirror.without_secrets

@@ -27,7 +27,9 @@ class Audience:
     """Runs on the client's event loop."""
 
     def __init__(self, runtime: ClientRuntime, options: TransportOptions, stored: StoredBindings) -> None:
-        self._runtime, self._options, self._stored = runtime, options, stored
+        self._runtime = runtime
+        self._options = options
+        self._stored = stored
         self._valid_until: dict[tuple[str, int], float] = {}
         self._unread_since: dict[tuple[str, int], float] = {}
         """The priorities whose topic the running workers should find, and have not found."""
@@ -35,7 +37,8 @@ class Audience:
 
     async def reads(self, queue: str, priority: int) -> bool:
         """Whether the queue's workers read the priority's topic, or will find that topic."""
-        clock, step = asyncio.get_running_loop().time, (queue, priority)
+        clock = asyncio.get_running_loop().time
+        step = (queue, priority)
         if clock() >= self._valid_until.get(step, 0.0):
             if step in self._valid_until:  # other sends go on with the last answer
                 self._valid_until[step] = clock() + _RECHECK
@@ -50,8 +53,11 @@ class Audience:
         (self._ignored.add if is_ignored else self._ignored.discard)((queue, priority))
 
     async def _is_ignored(self, queue: str, priority: int) -> bool:
-        runtime, group, topic = self._runtime, self._options.namespace, self._options.queue_topic(queue)
-        subscribed, step = await backlog.subscribed_topics(runtime, group), (queue, priority)
+        runtime = self._runtime
+        group = self._options.namespace
+        topic = self._options.queue_topic(queue)
+        subscribed = await backlog.subscribed_topics(runtime, group)
+        step = (queue, priority)
         is_unread = topic in subscribed and priority_topic(topic, priority) not in subscribed
         if not is_unread:
             self._unread_since.pop(step, None)

@@ -105,12 +105,14 @@ async def count(runtime: ClientRuntime, group: str, topic: str) -> int:
 
 async def _count_records(runtime: ClientRuntime, group: str, topic: str) -> int:
     """`count` without the transactions' markers. This reads the unfinished part of the topic."""
-    spans, total = await _spans(runtime, topic), 0
+    spans = await _spans(runtime, topic)
+    total = 0
     progress = {each.partition_index: each for each in await _progress(runtime, group, topic)}
     async with span_feed(runtime, topic) as feed:
         feed.handout.seek({TopicPartition(topic, index): span.stop for index, span in spans.items()})
         for index, span in spans.items():
-            known, found = progress.get(index), 0
+            known = progress.get(index)
+            found = 0
             start = span.start if known is None else max(span.start, known.start_offset)
             async for records in read_span(feed, TopicPartition(topic, index), start, span.stop):
                 found += sum(each.partition == index for each in records)
@@ -140,7 +142,8 @@ async def delete_before(runtime: ClientRuntime, group: str, topic: str, time_ms:
 
 
 async def _delete(runtime: ClientRuntime, topic: str, ends: Mapping[int, int]) -> None:
-    cluster, asked = runtime.cluster, DeleteRecordsRequest.DeleteRecordsTopic
+    cluster = runtime.cluster
+    asked = DeleteRecordsRequest.DeleteRecordsTopic
     timeout = cluster.options.request_timeout
     for index, end in ends.items():
         partition = asked.DeleteRecordsPartition(index, end)
@@ -154,7 +157,8 @@ async def _delete(runtime: ClientRuntime, topic: str, ends: Mapping[int, int]) -
 
 async def delayed_keys(runtime: ClientRuntime, topic: str) -> list[bytes]:
     """The keys of the records that wait in a topic's existing delay topic."""
-    partition, waiting = TopicPartition(delay_topic(topic), 0), dict[bytes, None]()
+    partition = TopicPartition(delay_topic(topic), 0)
+    waiting = dict[bytes, None]()
     end = (await _offsets(runtime, partition.topic, LATEST, committed_only=True))[0]
     async with span_feed(runtime, partition.topic) as feed:
         async for records in read_span(feed, partition, 0, end):

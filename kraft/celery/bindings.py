@@ -56,7 +56,8 @@ class StoredBindings:
     """All methods run on the client's event loop."""
 
     def __init__(self, runtime: ClientRuntime, topics: Topics) -> None:
-        self._runtime, self._topics = runtime, topics
+        self._runtime = runtime
+        self._topics = topics
         self._table: AsyncTable[bytes, bytes] | None = None
         self._is_followed = False
         self._turn = asyncio.Lock()
@@ -113,7 +114,8 @@ class StoredBindings:
 
     async def put(self, entry: Entry | Mark) -> None:
         """Store an entry with the present time."""
-        topic, key = await self._topics.of_bindings(), msgspec.json.encode(entry)
+        topic = await self._topics.of_bindings()
+        key = msgspec.json.encode(entry)
         await self._topics.send(EncodedRecord(topic, b"bound", key, timestamp_ms=self._runtime.clock_ms()))
 
     async def remove(self, entries: Iterable[Entry | Mark], *, confirms: bool = True) -> None:

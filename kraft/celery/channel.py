@@ -68,7 +68,8 @@ class _Declared(Sequence[object]):
     consumer_count = 0
 
     def __init__(self, queue: str, count: Callable[[], int | None]) -> None:
-        self.queue, self._count = queue, count
+        self.queue = queue
+        self._count = count
 
     @cached_property
     def message_count(self) -> int:
@@ -109,7 +110,9 @@ class Channel(ConsumingChannel):
 
     def queue_declare(self, queue: str = "", passive: bool = False, **options: Any) -> Any:
         """Note a queue, and tell the number of its messages."""
-        client, queue, size = self._client, queue or f"amq.gen-{uuid.uuid4()}", 0
+        client = self._client
+        queue = queue or f"amq.gen-{uuid.uuid4()}"
+        size = 0
         is_temporary = options.get("auto_delete") or options.get("exclusive") or ends_with_its_process(queue)
         if (mailbox := self._mailbox(queue)) is not None:
             size = len(mailbox.messages)
@@ -132,7 +135,8 @@ class Channel(ConsumingChannel):
         return queue_declare_ok_t(queue, size, 0)
 
     def _take_arguments(self, queue: str, arguments: dict[str, Any]) -> None:
-        client, ms = self._client, 0
+        client = self._client
+        ms = 0
         with suppress(KeyError, TypeError, ValueError):
             ms = int(arguments["x-expires"])
         if ms <= 0:
@@ -201,7 +205,8 @@ class Channel(ConsumingChannel):
         """Count a shared queue's tasks of all priorities; None if the queue has no topic."""
         if (expiry := self._client.expiries.get(queue)) is not None:
             await expiry.apply()
-        runtime, options = self._client.runtime, self._client.options
+        runtime = self._client.runtime
+        options = self._client.options
         topics = await backlog.topics_of(runtime, options.queue_topic(queue))
         survey = backlog.purge if purges else backlog.count
         return sum([await survey(runtime, options.namespace, each) for each in topics]) if topics else None
@@ -237,7 +242,8 @@ class Channel(ConsumingChannel):
         return super().basic_get(queue, *arguments, **keywords)
 
     def _before_consuming(self, queue: str) -> None:
-        client, declared = self._client, self._declared
+        client = self._client
+        declared = self._declared
         if self._mailbox(queue) is not None or (is_generated(queue) and queue not in declared.queues):
             return
         if (expiry := client.expiries.get(queue)) is not None:
@@ -270,7 +276,9 @@ class Channel(ConsumingChannel):
         """Publish a message, and wait for the cluster's acknowledgement."""
         if isinstance(message, str):  # from `celery amqp basic.publish`
             message = self.prepare_message(message, content_type="text/plain", content_encoding="utf-8")
-        exchange, key, is_mandatory = exchange or "", routing_key or "", bool(options.get("mandatory"))
+        exchange = exchange or ""
+        key = routing_key or ""
+        is_mandatory = bool(options.get("mandatory"))
         _warn_of_delivery(message, is_immediate=bool(options.get("immediate")))
         reply_to = str(message.properties.get("reply_to"))
         is_untold = self._mailbox(reply_to) is not None and is_generated(reply_to)

@@ -125,7 +125,8 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: object
     ) -> str:
         """Start a consumer."""
-        client, doorbell = self._client, self._owner.doorbell
+        client = self._client
+        doorbell = self._owner.doorbell
         consumer = _Consumer(queue, callback, no_ack, self._mailbox(queue))
         if consumer.mailbox is not None:
             client.call(client.mailboxes.follow)
@@ -202,7 +203,8 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
     def _take_private(self, mailbox: Mailbox, no_ack: bool) -> Any:
         while True:
             try:
-                value, tag = mailbox.messages.popleft(), next(self._tags)
+                value = mailbox.messages.popleft()
+                tag = next(self._tags)
                 message = decode(value, self, tag, redelivered=False)
             except IndexError:
                 return None
@@ -240,10 +242,8 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         return False
 
     def _deliver_task(self, intake: Intake, delivery: Delivery) -> bool:
-        queue, lock = (
-            intake.subscriptions.queue_of(delivery.partition.topic),
-            _lock_of(intake.latest(delivery)),
-        )
+        queue = intake.subscriptions.queue_of(delivery.partition.topic)
+        lock = _lock_of(intake.latest(delivery))
         if queue is None or lock is Lock.LOST or (consumer := self._by_queue.get(queue)) is None:
             intake.settle(delivery, None)
         elif lock is Lock.IN_DOUBT:
@@ -255,7 +255,9 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
 
     def _hand_out(self, task: _Task, no_ack: bool) -> Any:
         """Make a task's message. None if the task cannot run, or must not run yet."""
-        (source, delivery), worker, tag = task, self._worker, next(self._tags)
+        (source, delivery) = task
+        worker = self._worker
+        tag = next(self._tags)
         attempt = attempt_of(delivery)
         try:
             message = decode(delivery.value, self, tag, redelivered=attempt > 1)
@@ -309,11 +311,13 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         """Send a task to the dead letter topic, or with `requeue` to its next attempt."""
-        task, worker = self._unacknowledged.get(delivery_tag), self._worker
+        task = self._unacknowledged.get(delivery_tag)
+        worker = self._worker
         if (error := sys.exception()) is not None:
             self.note_error(delivery_tag, error_text(error) if worker is None else worker.refusal_text(error))
         if requeue and worker is not None and isinstance(task, _Task):
-            (source, delivery), has_letters = task, self._letters is not None
+            (source, delivery) = task
+            has_letters = self._letters is not None
             if not has_letters and attempt_of(source.latest(delivery)) >= source.attempts:
                 worker.mark_as_failed(decode(delivery.value, self, 0, redelivered=True), _NO_ATTEMPT_LEFT)
                 requeue = False
@@ -386,9 +390,11 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
         """Let the worker mark the dead letters that have arrived."""
         from kraft.celery.letters import has_used_all_attempts
 
-        letters, worker = self._letters, self._worker
+        letters = self._letters
+        worker = self._worker
         while letters is not None and worker is not None and letters.ready:
-            letter, is_marked = letters.ready.popleft(), True
+            letter = letters.ready.popleft()
+            is_marked = True
             is_rejected = not has_used_all_attempts(letter)
             reason = "a worker has rejected it" if is_rejected else _NO_ATTEMPT_LEFT
             if error := dict(letter.headers).get(ERROR_HEADER):
@@ -404,8 +410,15 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
 
     def forget_consumers(self) -> None:
         """Drop all consumers without a word to the brokers. In a forked child, they are the parent's."""
-        self._consumers, self._by_queue, self._mailboxes, self._unacknowledged = {}, {}, [], {}
-        self._intake, self._letters, self._worker, self._pollers, self._waiting = None, None, None, {}, set()
+        self._consumers = {}
+        self._by_queue = {}
+        self._mailboxes = []
+        self._unacknowledged = {}
+        self._intake = None
+        self._letters = None
+        self._worker = None
+        self._pollers = {}
+        self._waiting = set()
 
     def close(self) -> None:
         """End the consumers, and give back the unacknowledged tasks."""

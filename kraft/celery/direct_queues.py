@@ -27,7 +27,8 @@ from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
-_EXCHANGE, _SUFFIX = "C.dq2", ".dq2"
+_EXCHANGE = "C.dq2"
+_SUFFIX = ".dq2"
 _IDLE_MS = 3_600_000
 """The time without a declaration and without a task, after which an empty queue may go."""
 _LONGEST_CLOSING = 30.0
@@ -46,7 +47,8 @@ async def hold(runtime: ClientRuntime, options: TransportOptions, stored: Stored
     backoff = Backoff(runtime.cluster.options.retry)
     while True:
         await stored.add(binding)
-        marks, since_ms = await _closing(stored), runtime.clock_ms() - _MARK_MS
+        marks = await _closing(stored)
+        since_ms = runtime.clock_ms() - _MARK_MS
         is_closing = any(each.queue == queue and time > since_ms for each, time in marks.items())
         if not is_closing and binding in await stored.bindings():
             break
@@ -80,7 +82,8 @@ async def _close(
     runtime: ClientRuntime, options: TransportOptions, stored: StoredBindings, binding: Binding, since_ms: int
 ) -> None:
     """After a failure the mark stays, because a deletion may still be under way."""
-    mark, topic = Mark("closing", binding.queue, uuid.uuid4().hex), options.queue_topic(binding.queue)
+    mark = Mark("closing", binding.queue, uuid.uuid4().hex)
+    topic = options.queue_topic(binding.queue)
     async with asyncio.timeout(_LONGEST_CLOSING):
         await stored.put(mark)
         is_idle = (await stored.bindings()).get(binding, since_ms + 1) <= since_ms
@@ -112,7 +115,8 @@ async def _delete_unused(runtime: ClientRuntime, group: str, topic: str, since_m
 async def _delete(runtime: ClientRuntime, topic: str) -> None:
     """Delete a topic, and wait until its leaders know that. Until then, a leader would accept a task."""
     cluster = runtime.cluster
-    leaders, backoff = leaders_of(cluster, topic), Backoff(cluster.options.retry)
+    leaders = leaders_of(cluster, topic)
+    backoff = Backoff(cluster.options.retry)
     try:
         await runtime.admin.delete_topic(topic)
     except KafkaError as error:

@@ -47,7 +47,8 @@ class Envelope(NamedTuple):
     @property
     def payload(self) -> Mapping[str, Any]:
         """The keys of the body; empty if the body is no mapping, or cannot be read safely."""
-        body, kind = self.body, self.content_type
+        body = self.body
+        kind = self.content_type
         if kind == _PICKLE:
             return {}
         try:
@@ -121,7 +122,8 @@ def _due_ms(eta: object) -> int:
 def _parse(value: bytes | None) -> tuple[dict[str, Any], Envelope]:
     line, _, body = (value or b"").partition(b"\n")
     head = loads(line)
-    kind, encoding = head["content_type"], head["content_encoding"]
+    kind = head["content_type"]
+    encoding = head["content_encoding"]
     return head, Envelope(body, kind, encoding, dict(head["headers"]), dict(head["properties"]))
 
 

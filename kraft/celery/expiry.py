@@ -26,7 +26,9 @@ class Expiry:
         self, runtime: ClientRuntime, options: TransportOptions, stored: StoredBindings, queue: str, ms: int
     ) -> None:
         self.ms = ms
-        self._runtime, self._options, self._stored = runtime, options, stored
+        self._runtime = runtime
+        self._options = options
+        self._stored = stored
         self._mark = Mark("used", queue)
         self._interval_ms = max(ms // 10, 1000)
         """The uses within this time share one record."""
@@ -50,11 +52,14 @@ class Expiry:
 
     async def apply(self) -> None:
         """Delete the messages that were in the queue when the queue expired. Delayed tasks stay."""
-        runtime, group, queue = self._runtime, self._options.namespace, self._mark.queue
+        runtime = self._runtime
+        group = self._options.namespace
+        queue = self._mark.queue
         if (used_ms := (await self._stored.marks()).get(self._mark)) is None:
             return
         # A running consumer stores its next use before the second interval ends.
-        expired_ms, topic = used_ms + 2 * self._interval_ms + self.ms, self._options.queue_topic(queue)
+        expired_ms = used_ms + 2 * self._interval_ms + self.ms
+        topic = self._options.queue_topic(queue)
         if runtime.clock_ms() < expired_ms or topic in await backlog.subscribed_topics(runtime, group):
             return
         topics = await backlog.topics_of(runtime, topic)

@@ -90,8 +90,11 @@ class Intake:
         self.error: KafkaError | None = None
         self.has_regained = False
         """Whether locks that were in doubt are held again. The reader resets this flag."""
-        self._runtime, self._options, self._topics = runtime, options, topics
-        self._ring, self._most_locks = ring, most_locks
+        self._runtime = runtime
+        self._options = options
+        self._topics = topics
+        self._ring = ring
+        self._most_locks = most_locks
         sharing = ShareOptions(options.namespace, ignores_assignment=True, gather=_GATHER)
         self._member = ShareMember(runtime.cluster, sharing, self._arrive, self._note_loss, self._fail)
         self._member.on_held.append(self._regain)
@@ -100,7 +103,8 @@ class Intake:
         self._in_doubt: list[Delivery] = []
         self._prefetch = _UNLIMITED
         self._outcomes: deque[tuple[Delivery, Outcome | None]] = deque()
-        self._is_woken = self._is_closed = False
+        self._is_woken = False
+        self._is_closed = False
         self._linger: asyncio.TimerHandle | None = None
         self._lost: dict[tuple[PartitionId, int, int], Delivery] = {}
         self._successors: dict[Delivery, Delivery] = {}
@@ -126,7 +130,8 @@ class Intake:
     async def unsubscribe(self, queue: str) -> None:
         """Give back the queue's tasks that are not handed out. The other tasks keep their locks."""
         closing = self.subscriptions.remove(queue)
-        waiting, self._in_doubt = [*iter(self.ready.take, None), *self._in_doubt], []
+        waiting = [*iter(self.ready.take, None), *self._in_doubt]
+        self._in_doubt = []
         for each in waiting:
             if self.subscriptions.queue_of(each.partition.topic) is None:
                 self._give_back(each)
@@ -186,7 +191,8 @@ class Intake:
     def _settle(self, delivery: Delivery | None, outcome: Outcome) -> None:
         while delivery is not None:
             self._member.settle(delivery, outcome)
-            error, delivery = delivery.error, self._successors.pop(delivery, None)
+            error = delivery.error
+            delivery = self._successors.pop(delivery, None)
             if delivery is not None:
                 delivery.error = error
         self._settled.set()
@@ -215,11 +221,13 @@ class Intake:
             elif self._has_suspect:
                 self._put_back(each)
             else:
-                self._suspect, self._held_back = each, []
+                self._suspect = each
+                self._held_back = []
                 self._trial = asyncio.create_task(self._run_alone(each))
         (self.ready if self._held_back is None else self._held_back).extend(ordinary)
         self._take_outcomes()
-        unsettled, limit = self._member.unsettled, self._member.limit
+        unsettled = self._member.unsettled
+        limit = self._member.limit
         if len(deliveries) > 1 and unsettled < limit:
             self._hold_outcomes(0.9 * _GATHER)  # until just before the next fetch
         elif 2 * unsettled <= limit:
@@ -275,7 +283,8 @@ class Intake:
         return self._held_back is not None or (self._suspect is not None and self._suspect.outcome is None)
 
     async def _run_alone(self, suspect: Delivery) -> None:
-        member, held_back = self._member, self._held_back
+        member = self._member
+        held_back = self._held_back
         assert held_back is not None
         text = "the task at offset %d of %s-%d runs alone, in attempt %d of %d"
         _log.info(text, suspect.offset, *suspect.partition, attempt_of(suspect), self.attempts)
@@ -335,7 +344,9 @@ class Intake:
         self._take_outcomes()
         for each in self._held_back or ():
             self._settle(each, Outcome.GIVE_BACK)
-        self._is_closed, self._held_back, timeout = True, [], cleanup_timeout(self._options.settings)
+        self._is_closed = True
+        self._held_back = []
+        timeout = cleanup_timeout(self._options.settings)
         self._set_limit()
         if self._trial is not None:
             self._trial.cancel()

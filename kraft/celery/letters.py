@@ -39,7 +39,9 @@ class LetterFeed:
 
     def __init__(self, runtime: ClientRuntime, options: TransportOptions, topic: str) -> None:
         self.ready: deque[Delivery] = deque()
-        self._runtime, self._options, self._topic = runtime, options, topic
+        self._runtime = runtime
+        self._options = options
+        self._topic = topic
         sharing = ShareOptions(f"{options.namespace}.failures", ignores_assignment=True)
         self._member = ShareMember(runtime.cluster, sharing, self.ready.extend, lambda *_: None, self._fail)
         self._prepared = PreparedTopics(self._member, self._set_up, self._fail)

@@ -39,7 +39,8 @@ _MOST_EXPECTED = 20_000
 _SKEW_MS = 300_000
 """How far a worker's clock, which stamps a result, may be behind this process's clock."""
 _STEP = "kraft.celery.step"
-_IDLE_WAIT, _BATCH = 60.0, 1000
+_IDLE_WAIT = 60.0
+_BATCH = 1000
 
 
 class Messages:
@@ -82,7 +83,8 @@ class Mailbox:
     """One private queue. `ring` wakes its consumer, and any thread may take `messages`."""
 
     def __init__(self, name: str, since_ms: int) -> None:
-        self.name, self.since_ms = name, since_ms
+        self.name = name
+        self.since_ms = since_ms
         self.messages = Messages()
         self.bindings: set[Binding] = set()
         self.ring: Callable[[], None] | None = None
@@ -127,7 +129,9 @@ class Mailboxes:
         """The time from which replies may have come, for each reply queue that is not filled yet."""
         self.are_followed = not mailboxes
         """False while `follow` has work."""
-        self._runtime, self._topics, self._stored = runtime, topics, stored
+        self._runtime = runtime
+        self._topics = topics
+        self._stored = stored
         self._tails: dict[str, asyncio.Task[None]] = {}
         self._positions = {} if position is None else {"": position}
         """The offset of each followed exchange's next record."""
@@ -201,7 +205,8 @@ class Mailboxes:
         async with self._changing:
             while True:
                 if missing := self._exchanges() - self._tails.keys():
-                    exchange, opened = min(missing), AsyncExitStack()
+                    exchange = min(missing)
+                    opened = AsyncExitStack()
                     feed = await self._open(exchange, opened)
                     self._tails[exchange] = asyncio.create_task(self._tail(exchange, feed, opened))
                     await asyncio.sleep(0)  # the task must begin, or its cancellation leaves the feed open
@@ -258,8 +263,10 @@ class Mailboxes:
 
     async def _fill(self, mailbox: Mailbox) -> None:
         """Read the results that came before their queue was declared."""
-        partition, earlier = TopicPartition(await self._topics.of_exchange(""), 0), deque[bytes]()
-        end, key = self._positions.get("", 0), mailbox.name.encode()
+        partition = TopicPartition(await self._topics.of_exchange(""), 0)
+        earlier = deque[bytes]()
+        end = self._positions.get("", 0)
+        key = mailbox.name.encode()
         mailbox.messages.clear()
         async with span_feed(self._runtime, partition.topic) as feed:
             if (start := await self._offset(feed, partition, mailbox.since_ms - _SKEW_MS)) >= 0:
@@ -270,7 +277,8 @@ class Mailboxes:
         self.expected.pop(mailbox.name, None)
 
     async def _tail(self, exchange: str, feed: SideFeed | None, opened: AsyncExitStack) -> None:
-        backoff, subject = Backoff(RESTARTS), f"messages of exchange {exchange!r}"
+        backoff = Backoff(RESTARTS)
+        subject = f"messages of exchange {exchange!r}"
         outage = OutageLog(_log, f"{subject} are delayed", f"{subject} arrive again")
         while True:
             try:
@@ -286,7 +294,8 @@ class Mailboxes:
 
     def _sort(self, exchange: str, records: list[ConsumerRecord[bytes, bytes]]) -> None:
         for record in records:
-            key, value = (record.raw_key or b"").decode(errors="replace"), record.raw_value or b""
+            key = (record.raw_key or b"").decode(errors="replace")
+            value = record.raw_value or b""
             self._positions[exchange] = record.offset + 1
             if exchange:
                 for each in self.by_name.values():

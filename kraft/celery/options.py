@@ -135,9 +135,12 @@ def options_of(connection: Any) -> TransportOptions:
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9_-]{0,49}", namespace):
         raise SettingsError(f"The URL's path {namespace!r} is wrong. Use up to 50 letters, digits, - and _.")
     group = queue_options(cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given}))
-    partitions, replicas = given.pop("partitions", None), given.pop("replicas", None)
-    topic_config, confirms = dict(given.pop("topic_config", {})), bool(given.pop("confirm_publish", True))
-    file, sending = given.pop("settings_file", None), _take_sending(given)
+    partitions = given.pop("partitions", None)
+    replicas = given.pop("replicas", None)
+    topic_config = dict(given.pop("topic_config", {}))
+    confirms = bool(given.pop("confirm_publish", True))
+    file = given.pop("settings_file", None)
+    sending = _take_sending(given)
     named = {
         "bootstrap_servers": _servers(connection),
         "sasl_username": connection.userid,
@@ -174,7 +177,8 @@ def _without_kombus(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def _take_sending(given: dict[str, Any]) -> dict[str, Any]:
     """Remove and check the options for sizes, timeouts, priorities and routing."""
-    most, timeout = given.pop("max_message_bytes", None), given.pop("publish_timeout", None)
+    most = given.pop("max_message_bytes", None)
+    timeout = given.pop("publish_timeout", None)
     if most is not None and (type(most) is not int or not 1024 <= most <= _MOST_BYTES):
         raise SettingsError(f"max_message_bytes={most!r} is wrong. Pass an int from 1024 to {_MOST_BYTES}.")
     steps = given.pop("priority_steps", _STEPS)

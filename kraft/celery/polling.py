@@ -21,7 +21,9 @@ class Poller:
     """A member of the namespace's share group. Other threads use the methods without `async`."""
 
     def __init__(self, runtime: ClientRuntime, options: TransportOptions, queue: str) -> None:
-        self._runtime, self._options, self._queue = runtime, options, queue
+        self._runtime = runtime
+        self._options = options
+        self._queue = queue
         self._arrived: deque[Delivery] = deque()
         sharing = ShareOptions(options.namespace, ignores_assignment=True)
         self._member = ShareMember(

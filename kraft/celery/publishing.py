@@ -68,7 +68,10 @@ class Publisher:
         stored: StoredBindings,
         mailboxes: Mailboxes,
     ) -> None:
-        self._options, self._topics, self._stored, self._mailboxes = options, topics, stored, mailboxes
+        self._options = options
+        self._topics = topics
+        self._stored = stored
+        self._mailboxes = mailboxes
         self._runtime = runtime
         self.expiries: dict[str, Expiry] = {}
         """The shared queues that this process has declared with `x-expires`."""
@@ -78,7 +81,9 @@ class Publisher:
 
     async def publish(self, message: Publication) -> None:
         """Store a message for each of its queues. Raises UsageError for a task that would reach no queue."""
-        topics, options, mailboxes = self._topics, self._options, self._mailboxes
+        topics = self._topics
+        options = self._options
+        mailboxes = self._mailboxes
         properties = message.envelope.properties
         if not mailboxes.are_followed:  # the message may ask for a reply
             await mailboxes.follow()
@@ -163,7 +168,8 @@ class Publisher:
 
     async def _route_unwanted(self, message: Publication, route: Route) -> Route:
         """Route a message for which no queue is known. Processes of version 0.5.0 announce no queues."""
-        exchange, options = message.exchange, self._options
+        exchange = message.exchange
+        options = self._options
         problem = f"No queue is bound to exchange {exchange!r} with the key {message.key!r}"
         if options.deadletter_queue:
             self._warn(
@@ -192,7 +198,8 @@ class Publisher:
 
 def _match(message: Publication, stored: Sequence[Entry]) -> tuple[Route, bool]:
     """The route by these entries, and whether any known queue may want the message."""
-    exchange, declared = message.exchange, message.declared
+    exchange = message.exchange
+    declared = message.declared
     entries = [each for each in (*declared.bindings, *stored) if each.exchange == exchange]
     queues = sorted(
         {each.queue for each in entries if isinstance(each, Binding) and each.matches(message.key)}

@@ -58,7 +58,8 @@ class _Index:
     """The waiting records of one delay topic, up to the offset `position`."""
 
     def __init__(self, topic_id: bytes, label: _Label) -> None:
-        self.topic_id, self._label = topic_id, label
+        self.topic_id = topic_id
+        self._label = label
         self.position = 0
         self.waiting: dict[bytes, tuple[str, int]] = {}
         """The label and the offset of each key."""
@@ -74,7 +75,8 @@ class Revocations:
     """Acts on the commands that a client sends by remote control. Runs on the client's event loop."""
 
     def __init__(self, runtime: ClientRuntime, namespace: str, topics: Topics) -> None:
-        self._runtime, self._topics = runtime, topics
+        self._runtime = runtime
+        self._topics = topics
         self._prefix = delay_topic(f"{namespace}.")
         self._indexes: dict[str, _Index] = {}
         self._turn = asyncio.Lock()
@@ -123,7 +125,9 @@ class Revocations:
 
     async def _replace(self, name: str, offsets: list[int]) -> None:
         """Write the marked copies first: a failure then leaves a task that a repeated call withdraws."""
-        topic, meant, topics = name.removeprefix(DELAY_PREFIX), set(offsets), self._topics
+        topic = name.removeprefix(DELAY_PREFIX)
+        meant = set(offsets)
+        topics = self._topics
         async with span_feed(self._runtime, name) as feed:
             for start, stop in _spans(offsets):
                 async for records in read_span(feed, TopicPartition(name, 0), start, stop):

@@ -29,7 +29,8 @@ class SizeLimits:
     """`of_tasks` is the limit for a queue's topic, or 0 for the cluster's default."""
 
     def __init__(self, runtime: ClientRuntime, options: TransportOptions) -> None:
-        self._runtime, self._options = runtime, options
+        self._runtime = runtime
+        self._options = options
         self.of_tasks = options.max_message_bytes + _WRAPPING if options.max_message_bytes else 0
         self.of_private = max(self.of_tasks, LARGE_RECORD)
         """The limit for an exchange's topic. A worker sends all its revoked ids in one message."""
@@ -66,7 +67,8 @@ class SizeLimits:
 
     async def _raise(self, topic: str) -> None:
         """A refusal is only logged, because a write reports whether its record was too large."""
-        cluster, wanted = self._runtime.cluster, {_LIMIT: str(self._wanted(topic))}
+        cluster = self._runtime.cluster
+        wanted = {_LIMIT: str(self._wanted(topic))}
         try:
             with explained():
                 async with asyncio.timeout(cluster.options.request_timeout):

@@ -30,13 +30,15 @@ async def read_span(
 ) -> AsyncIterator[list[ConsumerRecord[bytes, bytes]]]:
     """Yield the records from `start` to before `stop`; raises UnreachableError without progress."""
     feed.handout.seek({partition: start})
-    clock, position = asyncio.get_running_loop().time, start
+    clock = asyncio.get_running_loop().time
+    position = start
     deadline = clock() + _PATIENCE
     while position < stop:
         if records := [each for each in await next_records(feed, _END_CHECK, _BATCH) if each.offset < stop]:
             yield records
         if (reached := feed.handout.positions().get(partition, position)) != position:
-            position, deadline = reached, clock() + _PATIENCE
+            position = reached
+            deadline = clock() + _PATIENCE
         elif clock() > deadline:
             raise UnreachableError(
                 f"Offset {position} of {partition.topic} cannot be read. Check the brokers."

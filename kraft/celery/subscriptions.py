@@ -35,7 +35,9 @@ class Subscriptions:
         on_failure: Callable[[KafkaError], object],
     ) -> None:
         self.group = GroupSettings()
-        self._runtime, self._options, self._member = runtime, options, member
+        self._runtime = runtime
+        self._options = options
+        self._member = member
         self._prepared = PreparedTopics(member, self._set_up, on_failure)
         self._queues: dict[str, str] = {}
         """Each queue by its own topic, in the order of the subscriptions."""
@@ -89,7 +91,9 @@ class Subscriptions:
             self._announce()
 
     async def _set_up(self, topic: str) -> None:
-        runtime, member, options = self._runtime, self._member, self._options
+        runtime = self._runtime
+        member = self._member
+        options = self._options
         level = await member.share_version()
         self.group = await configure_group(runtime, topic, options.namespace, options.group, level)
         await ensure_delay_topic(runtime, topic)
@@ -97,7 +101,8 @@ class Subscriptions:
 
     def _start_relay(self, topic: str) -> None:
         if topic not in self._relays:
-            relays = self._relays[topic] = DelayRelays(self._runtime, revise)
+            relays = DelayRelays(self._runtime, revise)
+            self._relays[topic] = relays
             relays.start(topic)
             relays.follow(lambda: [topic])  # a relay ends when one of its topics is deleted
 

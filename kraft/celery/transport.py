@@ -41,7 +41,8 @@ class Transport(base.Transport):  # type: ignore[misc]
     driver_name = "kraft-node"
     default_port = DEFAULT_PORT
     implements = base.Transport.implements.extend(asynchronous=True, exchange_type=EXCHANGE_TYPES)
-    connection_errors = recoverable_connection_errors = (RecoverableConnectionError,)
+    connection_errors = (RecoverableConnectionError,)
+    recoverable_connection_errors = connection_errors
 
     def __init__(self, client: Any, **_: object) -> None:
         super().__init__(client)
@@ -91,7 +92,10 @@ class Transport(base.Transport):  # type: ignore[misc]
         return self._doorbell
 
     def _close_doorbell(self) -> None:
-        doorbell, hub, self._doorbell, self._hub = self._doorbell, self._hub, None, None
+        doorbell = self._doorbell
+        hub = self._hub
+        self._doorbell = None
+        self._hub = None
         if doorbell is not None:
             # A forked child shares the parent's epoll object.
             if hub is not None and self.is_own_process and doorbell.fileno() in hub.readers:
@@ -111,7 +115,8 @@ class Transport(base.Transport):  # type: ignore[misc]
                 channel.close()
         finally:
             self._close_doorbell()
-            shared, self._shared = self._shared, None
+            shared = self._shared
+            self._shared = None
             if shared is not None:
                 shared.release()
 

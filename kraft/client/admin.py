@@ -110,7 +110,8 @@ class Admin:
             ],
         )
         request = CreateTopicsRequest(topics=[topic], timeout_ms=self._timeout_ms(), validate_only=False)
-        now, backoff = asyncio.get_running_loop().time, Backoff(self.cluster.options.retry)
+        now = asyncio.get_running_loop().time
+        backoff = Backoff(self.cluster.options.retry)
         deadline = now() + self.timeout
         while True:
             try:

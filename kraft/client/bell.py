@@ -24,14 +24,16 @@ class Bell:
         """Wait for a ring until loop time `until`; return False on timeout."""
         loop = asyncio.get_running_loop()
         if not self._rung and loop.time() < until:
-            self._waiter = waiter = loop.create_future()
+            waiter = loop.create_future()
+            self._waiter = waiter
             timer = loop.call_at(until, _wake, waiter)
             try:
                 await waiter
             finally:
                 timer.cancel()
                 self._waiter = None
-        rung, self._rung = self._rung, False
+        rung = self._rung
+        self._rung = False
         return rung
 
 

@@ -51,7 +51,8 @@ class BrokerOrder:
         others = [(node_id, (host, port)) for node_id, host, port, _ in brokers if (host, port) != address]
         if now < self._due or not others:
             return
-        self._due, self._rotation = now + _INTERVAL, self._rotation + 1
+        self._due = now + _INTERVAL
+        self._rotation = self._rotation + 1
         node_id, other = others[self._rotation % len(others)]
         if node_id not in self.checks:
             self.checks[node_id] = asyncio.create_task(self._check(address, node_id, other))

@@ -246,7 +246,8 @@ class ClusterClient:
 
     def succeed(self, former: ClusterClient) -> None:
         """Expect the cluster that `former` knew, so that a replacement between the two clients is noticed."""
-        self.cluster_id, self._metadata_id = former.cluster_id, former._metadata_id
+        self.cluster_id = former.cluster_id
+        self._metadata_id = former._metadata_id
 
     def new_purpose(self, name: str) -> str:
         """Make a unique purpose, which gives its caller dedicated connections (see `connection`)."""
@@ -266,10 +267,12 @@ class ClusterClient:
         failure: BaseException = DisconnectedError("no broker is known")
         attempts = [(address, usual) for address in self._addresses(first)]
         reasons: dict[str, str] = {}
-        is_repeated = has_rebootstrapped = False
+        is_repeated = False
+        has_rebootstrapped = False
         while attempts:
             address, limit = attempts.pop(0)
-            connection, throttle = None, 0.0
+            connection = None
+            throttle = 0.0
             try:
                 connection = await self._connect(*address, "" if key in _LOOKUPS else "admin")
                 if connection.throttle_left and (key in _LOOKUPS or timeout is None):
@@ -279,7 +282,8 @@ class ClusterClient:
                 if key is ApiKey.METADATA:
                     _check_metadata(response, needs_brokers=self.reachability.has_known_brokers)
             except CONNECTION_FAILURES as error:
-                failure, reasons[f"{address[0]}:{address[1]}"] = error, failure_reason(error)
+                failure = error
+                reasons[f"{address[0]}:{address[1]}"] = failure_reason(error)
                 if isinstance(error, _RebootstrapError) and not has_rebootstrapped:
                     has_rebootstrapped = True
                     self._rebootstrap(address)
@@ -345,7 +349,8 @@ class ClusterClient:
         return self._pool.reusable((broker.host, broker.port, purpose), self.options.max_idle)
 
     async def _connect(self, host: str, port: int, purpose: str) -> Connection:
-        key, options = (host, port, purpose), self.options
+        key = (host, port, purpose)
+        options = self.options
         if (connection := self._pool.reusable(key, options.max_idle)) is not None:
             return connection
         self._refuse_if_closed()
@@ -357,7 +362,8 @@ class ClusterClient:
 
     async def _open(self, address: Address) -> Connection:
         """Connect when the address's pause is over, and record the outcome."""
-        now, options = asyncio.get_running_loop().time, self.options
+        now = asyncio.get_running_loop().time
+        options = self.options
         if pause := self.reachability.pause_left(address, now()):
             await asyncio.sleep(pause)
         try:
@@ -371,8 +377,10 @@ class ClusterClient:
 
     async def _log_in(self, address: Address) -> Connection:
         """Open a connection. A broker that puts off the login gets `request_timeout` to admit it."""
-        now, options = asyncio.get_running_loop().time, self.options
-        timeout, deadline = options.connect_timeout, now() + options.request_timeout
+        now = asyncio.get_running_loop().time
+        options = self.options
+        timeout = options.connect_timeout
+        deadline = now() + options.request_timeout
         connect = partial(open_connection, self._dial, *address, options.client_id, timeout, options.security)
         backoff = Backoff(RATE_LIMITED_LOGINS)
         while True:
@@ -421,8 +429,10 @@ class ClusterClient:
         text = "%s: the client drops its metadata, producer id, positions and schema ids"
         self.events.log(BROKERS, logging.WARNING, text, REPLACED)
         self.replacements += 1
-        self.cluster_id = self._metadata_id = None
-        self.brokers, self.controller_id = {}, -1
+        self.cluster_id = None
+        self._metadata_id = None
+        self.brokers = {}
+        self.controller_id = -1
         self.topics.clear()
         self._refused.clear()
         self._order.unreachable.clear()
@@ -514,7 +524,8 @@ class ClusterClient:
             try:
                 await self.refresh([topic])
             except CONNECTION_FAILURES as failure:
-                leader, cause = None, failure
+                leader = None
+                cause = failure
             else:
                 leader = self.known_leader(topic, partition)
             not_before = None

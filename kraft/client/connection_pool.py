@@ -87,7 +87,8 @@ class ConnectionPool:
 
     def close_connections(self) -> Collection[Connection]:
         """Close and return all established connections."""
-        closed, self._connections = self._connections.values(), {}
+        closed = self._connections.values()
+        self._connections = {}
         for connection in closed:
             connection.close()
         return closed

@@ -177,7 +177,8 @@ class Connection(asyncio.BufferedProtocol):
         if self._unmuting is not None:
             self._unmuting.cancel()
             self._unmuting = None
-        waiting, self._vacancies = self._vacancies, []
+        waiting = self._vacancies
+        self._vacancies = []
         for each in waiting:
             if not each.done():
                 each.set_result(None)
@@ -264,7 +265,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def _send(self, key: ApiKey, version: int, request: Any) -> asyncio.Future[Any]:
         transport = self._open_transport()
-        number = self._next_id = (self._next_id + 1) & 0x7FFFFFFF
+        number = (self._next_id + 1) & 0x7FFFFFFF
+        self._next_id = number
         frame = encode_client_request(key, version, number, request, self._client_id)
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._in_flight[number] = _InFlightRequest(key, version, future)
@@ -369,12 +371,14 @@ class Connection(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Called by the event loop."""
         self.was_dropped = self._was_used and self._transport is not None
-        self._transport, self._close_cause = None, exc
+        self._transport = None
+        self._close_cause = exc
         self.close()
         if self.renewal is None:  # otherwise the owner may still await the cancelled renewal
             self._session = None  # the cycle with the session would keep the buffers of TLS
         self._announce_vacancy()
-        in_flight, self._in_flight = self._in_flight, {}
+        in_flight = self._in_flight
+        self._in_flight = {}
         for each in in_flight.values():
             if not each.future.done():
                 error = DisconnectedError(failure_reason(exc) if exc else "the broker closed the connection")
@@ -486,7 +490,8 @@ async def open_connection(
     Credentials are obtained only when a broker has responded. That time does not count towards `timeout`.
     A broker whose machine has accepted the connection gets `extra_time` more seconds.
     """
-    connection, now = Connection(client_id), asyncio.get_running_loop().time
+    connection = Connection(client_id)
+    now = asyncio.get_running_loop().time
     deadline = now() + timeout
     try:
         async with asyncio.timeout_at(deadline) as limit:

@@ -52,7 +52,8 @@ class Coordinator:
 
         The connection is closed, because a late response would block later requests.
         """
-        connection, self._node_id = self.connected(), None
+        connection = self.connected()
+        self._node_id = None
         if connection is not None:
             connection.close()
 
@@ -85,7 +86,8 @@ class Coordinator:
                 if self._node_id is not None:
                     return await self._cluster.connection(self._node_id, self._purpose)
             except CONNECTION_FAILURES as failure:
-                self._node_id, cause = None, failure
+                self._node_id = None
+                cause = failure
             self._cluster.events.retry(ApiKey.FIND_COORDINATOR, self._subject, cause, backoff)
             await backoff.pause()
 

@@ -59,11 +59,14 @@ class ClientEvents:
         self.retries[request] += 1
         reason = error_name(cause) if isinstance(cause, int) else failure_reason(cause)
         is_odd = isinstance(cause, int) and ErrorCode.of(cause) is ErrorCode.UNKNOWN_SERVER_ERROR
-        now, text = asyncio.get_running_loop().time(), f"{request} for {subject}: {reason}"
+        now = asyncio.get_running_loop().time()
+        text = f"{request} for {subject}: {reason}"
         level = logging.WARNING if is_odd or backoff.failing_for(now) >= LASTING else logging.INFO
         latest = self._latest.get((request, reason, level))
         if latest is not None and now < latest.logged_at + REPEAT_AFTER:
-            latest.seen_at, latest.text, level = now, text, logging.DEBUG
+            latest.seen_at = now
+            latest.text = text
+            level = logging.DEBUG
         else:
             if len(self._latest) >= _MAX_KINDS:
                 self._latest.clear()

@@ -163,7 +163,8 @@ class GroupConsumer:
         `max_wait` also holds during a rebalance. Fatal errors such as FENCED_INSTANCE_ID raise KafkaError.
         Exceptions of rebalance callbacks propagate. A callback continues if the poll is cancelled.
         """
-        loop, fetcher = asyncio.get_running_loop(), self.fetcher
+        loop = asyncio.get_running_loop()
+        fetcher = self.fetcher
         self._membership.polled_at = loop.time()
         until = loop.time() + max_wait
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
@@ -234,7 +235,8 @@ class GroupConsumer:
             self.topics.expire()  # the reason may be a deleted topic
             await self._revoke(revoked)
             return
-        self._joining, self.has_joined = None, True
+        self._joining = None
+        self.has_joined = True
         self.fetcher.add(added, topic_ids)
         self._assignment = tuple(sorted(assigned))
         self._membership.own(self._assignment)
@@ -257,7 +259,8 @@ class GroupConsumer:
         self._joining.add_done_callback(lambda _: self._bell.ring())
 
     async def _stop_joining(self) -> None:
-        joining, self._joining = self._joining, None
+        joining = self._joining
+        self._joining = None
         if joining is not None:
             joining.cancel()
             await asyncio.gather(joining, return_exceptions=True)
@@ -362,7 +365,8 @@ class GroupConsumer:
         if offsets is not None:
             epochs = {(each, found.offset): found for each, found in positions.items()}
             positions = {each: epochs.get((each, offset), Found(offset)) for each, offset in offsets.items()}
-        loop, revocations = asyncio.get_running_loop(), self._revocations
+        loop = asyncio.get_running_loop()
+        revocations = self._revocations
         backoff = Backoff(self.cluster.options.retry)
         deadline = loop.time() + self.options.commit_timeout
         topics = committed_topics(positions, self.fetcher.topic_id)
@@ -401,7 +405,8 @@ class GroupConsumer:
         )
         newest = WITH_TOPIC_IDS if all(topic.topic_id for topic in topics) else None
         response = OffsetCommitResponse([])
-        clock, give_up_at = asyncio.get_running_loop().time, math.inf
+        clock = asyncio.get_running_loop().time
+        give_up_at = math.inf
 
         def check(received: OffsetCommitResponse) -> ErrorCode:
             nonlocal response, give_up_at

@@ -127,9 +127,11 @@ class IdempotentProducer:
 
     async def identity(self) -> Producer:
         """The producer id and epoch, once for each cluster; raises KafkaError after `delivery_timeout`."""
-        asked, is_outdated = self._identity, self._issued_after != self.cluster.replacements
+        asked = self._identity
+        is_outdated = self._issued_after != self.cluster.replacements
         if asked is None or (asked.done() and (asked.cancelled() or asked.exception() or is_outdated)):
-            asked = self._identity = asyncio.create_task(self._init_producer_id())
+            asked = asyncio.create_task(self._init_producer_id())
+            self._identity = asked
         if asked.done():
             return asked.result()
         limit = self.options.delivery_timeout

@@ -63,7 +63,8 @@ class Reachability:
 
     def take_brokers(self, ids: Mapping[Address, int]) -> None:
         """Note the brokers of the latest metadata, and log the changes."""
-        before, self._ids = self._ids, ids
+        before = self._ids
+        self._ids = ids
         if ids and not before:
             self._log(logging.INFO, "connected to a cluster with brokers %s", _named(ids, ids))
         elif before != ids:
@@ -80,7 +81,8 @@ class Reachability:
         if address not in self.lost and len(self.lost) >= _MAX_LOST:
             del self.lost[next(iter(self.lost))]
         loss = self.lost.setdefault(address, Loss(now, failure, Backoff(policy)))
-        loss.failure, reason = failure, failure_reason(failure)
+        loss.failure = failure
+        reason = failure_reason(failure)
         if not loss.backoff.left(now):
             loss.backoff.fail(now)
         is_news = address in self._ids and not loss.is_logged
@@ -92,7 +94,8 @@ class Reachability:
 
     def _note_disconnect(self, now: float) -> None:
         if self._disconnected_at is None:
-            self._disconnected_at = self._warned_at = now
+            self._disconnected_at = now
+            self._warned_at = now
             self._log(logging.WARNING, "no broker is reachable; the client keeps trying")
         elif now >= self._warned_at + _REMINDER:
             self._warned_at = now

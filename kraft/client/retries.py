@@ -67,14 +67,17 @@ class Backoff:
 
     def __init__(self, policy: RetryPolicy = _BROKER_RETRIES) -> None:
         self._policy = policy
-        self._began = self._resumes_at = -math.inf
+        self._began = -math.inf
+        self._resumes_at = -math.inf
         self.failures = 0
         self.waited = 0.0
         """Seconds of all pauses so far, without the time that a server has asked for."""
 
     def reset(self) -> None:
         """Start again with the first pause, as after a success."""
-        self._resumes_at, self.failures, self.waited = -math.inf, 0, 0.0
+        self._resumes_at = -math.inf
+        self.failures = 0
+        self.waited = 0.0
 
     def fail(self, now: float, at_least: float = 0.0, policy: RetryPolicy | None = None) -> float:
         """Record a failure, and return the pause. `at_least` is the server's throttle time or Retry-After.
@@ -116,7 +119,8 @@ class Patience:
     __slots__ = ("_longest", "_slow_at", "_usual", "seconds")
 
     def __init__(self, usual: float, longest: float) -> None:
-        self.seconds = self._usual = usual
+        self.seconds = usual
+        self._usual = usual
         self._longest = max(usual, longest)
         self._slow_at = -math.inf
 

@@ -196,7 +196,8 @@ class CertificateFolder:
 
         The certificate is valid only while the authority is.
         """
-        path, hosts = self.key_store(kind, name), normal_hosts(hosts)
+        path = self.key_store(kind, name)
+        hosts = normal_hosts(hosts)
         start, end = days if isinstance(days, Validity) else Validity.days(days, self.now)
         if not self.has_authority:
             self.make_authority(max((end - self.now).days + 1, AUTHORITY_DAYS))

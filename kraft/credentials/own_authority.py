@@ -34,7 +34,8 @@ def read_own_authority(path: Path, now: datetime, further: Sequence[Path] = ()) 
 
 
 def _problem(authority: CertifiedKey, now: datetime) -> str | None:
-    chain, validity = authority.chain, Validity.of(authority.chain)
+    chain = authority.chain
+    validity = Validity.of(authority.chain)
     if len(chain) > MAX_CHAIN or not all(is_issued_by(*pair) for pair in pairwise((*chain, chain[-1]))):
         return f"the certificates do not lead to a root within {MAX_CHAIN} steps. {_CONTENT}"
     if not all(_may_issue(each, below) for below, each in enumerate(chain)):

@@ -29,7 +29,8 @@ def _as_block(value: object) -> Any:
 class StatusFilter(admin.SimpleListFilter):  # type: ignore[misc]
     """Offers the four statuses without a scan of the table."""
 
-    title = parameter_name = "status"
+    title = "status"
+    parameter_name = "status"
 
     def lookups(self, *_: object) -> list[tuple[str, str]]:
         return [(status, status) for status in (READY, RUNNING, SUCCESSFUL, FAILED)]
@@ -89,7 +90,8 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
 
     @admin.action(description="Cancel selected tasks that have not started", permissions=["action"])
     def cancel(self, request: Any, rows: Any) -> None:
-        selected, cancelled = rows.count(), 0
+        selected = rows.count()
+        cancelled = 0
         for task_id, alias in rows.filter(status=READY).values_list("id", "backend"):
             backend = task_backends[alias] if alias in task_backends.settings else None
             cancelled += isinstance(backend, KraftBackend) and backend.cancel(str(task_id))
@@ -98,7 +100,8 @@ class TaskAdmin(admin.ModelAdmin):  # type: ignore[misc]
     @admin.action(description="Enqueue selected finished tasks again", permissions=["action"])
     def enqueue_again(self, request: Any, rows: Any) -> None:
         """Each call makes a new task, so the old result stays."""
-        selected, enqueued = rows.count(), 0
+        selected = rows.count()
+        enqueued = 0
         for row in rows.filter(status__in=(SUCCESSFUL, FAILED), backend__in=list(task_backends.settings)):
             try:
                 task = task_at(row.task_path)

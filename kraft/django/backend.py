@@ -96,7 +96,8 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
                     loops = LoopSource(ClientRuntime(options.settings, lazy=True))
                 except KafkaError as error:
                     raise ImproperlyConfigured(f"TASKS[{self.alias!r}]['OPTIONS']: {error}") from None
-                client = _CLIENTS[self.alias] = _Client(dict(self.options), options, loops)
+                client = _Client(dict(self.options), options, loops)
+                _CLIENTS[self.alias] = client
             return client
 
     def check(self, **_: object) -> Iterator[Any]:
@@ -183,8 +184,11 @@ class KraftBackend(BaseTaskBackend):  # type: ignore[misc]
         from kraft.django.results import stored_error
         from kraft.django.sessions import end_sessions
 
-        row, rows = self._row(result_id), stored_tasks()
-        row.status, row.finished_at, stored = FAILED, timezone.now(), rows.filter(pk=row.pk)
+        row = self._row(result_id)
+        rows = stored_tasks()
+        row.status = FAILED
+        row.finished_at = timezone.now()
+        stored = rows.filter(pk=row.pk)
         with transaction.atomic(using=rows.db):  # no attempt starts, and nobody sees the failure too early
             if not stored.filter(status=READY).update(
                 status=FAILED, finished_at=row.finished_at, send_at=None

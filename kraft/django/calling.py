@@ -57,7 +57,8 @@ class TaskCaller:
 
     def _finish(self, row: StoredTask, **outcome: object) -> None:
         """Store the outcome, unless another attempt has stored its outcome first."""
-        unfinished, now = Q(status__in=(READY, RUNNING)) | Q(is_lost=True), timezone.now()
+        unfinished = Q(status__in=(READY, RUNNING)) | Q(is_lost=True)
+        now = timezone.now()
         if self._store(row, unfinished, finished_at=now, is_lost=False, **outcome):
             self._announce(signals.task_finished, result_of(row))
 

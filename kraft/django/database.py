@@ -22,7 +22,8 @@ _log = logging.getLogger(__name__)
 
 OUTAGE_ERRORS = (OperationalError, InterfaceError, InternalError)
 """PostgreSQL's refusal to write, as during a failover, is an InternalError."""
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.1, 5.0
+_FIRST_PAUSE = 0.1
+_LONGEST_PAUSE = 5.0
 """Seconds between the tries of a statement while the database is away."""
 _POSTGRESQL_IN_TRANSACTION = (1, 2, 3)
 """libpq's transaction states ACTIVE, INTRANS and INERROR."""
@@ -75,7 +76,8 @@ def has_open_atomic(error: BaseException | None = None) -> bool:
     """
     if not _is_in_atomic():
         return False
-    errors, seen = [error], set()
+    errors = [error]
+    seen = set()
     while errors:
         current = errors.pop()
         if current is not None and id(current) not in seen:

@@ -106,7 +106,8 @@ class LossCheck:
                 continue
             warning = end_sessions(row.id, row.attempts, row.worker_ids)
             error = TaskLostError(_LOST + warning)
-            row.status, row.finished_at = FAILED, timezone.now()
+            row.status = FAILED
+            row.finished_at = timezone.now()
             row.errors = [*row.errors, stored_error(error)]
             if unchanged.update(status=FAILED, finished_at=row.finished_at, errors=row.errors):
                 _log.warning(
@@ -115,7 +116,8 @@ class LossCheck:
                 announce_failure(row, error)
 
     async def _offsets(self, topic: str, which: int, *, committed_only: bool = False) -> dict[int, int]:
-        cluster, count = self._runtime.cluster, await self._runtime.partition_count(topic)
+        cluster = self._runtime.cluster
+        count = await self._runtime.partition_count(topic)
         lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=committed_only)
         async with asyncio.timeout(cluster.options.request_timeout):
             found = await lookup.by_time([TopicPartition(topic, index) for index in range(count)], which)
@@ -136,7 +138,8 @@ class LossCheck:
         """The offset of each partition before which all records are finished or deleted."""
         partitions = await self._offsets(topic, EARLIEST)
         readable = await self._offsets(topic, LATEST, committed_only=True)
-        cluster, name = self._runtime.cluster, self._options.namespace
+        cluster = self._runtime.cluster
+        name = self._options.namespace
         group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
         asked = group(name, [group.DescribeShareGroupOffsetsRequestTopic(topic, list(partitions))])
         with closing(Coordinator(cluster, CoordinatorType.GROUP, name)) as coordinator:
@@ -157,7 +160,8 @@ class LossCheck:
 
     async def _waiting(self, topic: str, keys: Collection[bytes]) -> set[bytes]:
         """The keys whose records wait in the delay topic."""
-        partition, waiting = TopicPartition(delay_topic(topic), 0), set[bytes]()
+        partition = TopicPartition(delay_topic(topic), 0)
+        waiting = set[bytes]()
         if not await with_delay_topics(self._runtime, [topic]):
             return waiting
         end = (await self._offsets(partition.topic, LATEST))[0]

@@ -7,7 +7,10 @@ from typing import Any
 
 from django.db import models, router
 
-READY, RUNNING, SUCCESSFUL, FAILED = "READY", "RUNNING", "SUCCESSFUL", "FAILED"
+READY = "READY"
+RUNNING = "RUNNING"
+SUCCESSFUL = "SUCCESSFUL"
+FAILED = "FAILED"
 """The values of Django's `TaskResultStatus`."""
 
 

@@ -61,7 +61,8 @@ def checked_options(alias: str, options: Mapping[str, Any]) -> BackendOptions:
     if not isinstance(namespace, str) or not re.fullmatch("[A-Za-z0-9][A-Za-z0-9_-]{0,49}", namespace):
         raise SettingsError(f"The namespace {namespace!r} is wrong. Use up to 50 letters, digits, - and _.")
     group = queue_options(cast(QueueOptions, {key: given.pop(key) for key in _OF_GROUP if key in given}))
-    partitions, replicas = given.pop("partitions", None), given.pop("replicas", None)
+    partitions = given.pop("partitions", None)
+    replicas = given.pop("replicas", None)
     for word, count in (("partitions", partitions), ("replicas", replicas)):
         if count is not None and (type(count) is not int or count < 1):
             raise SettingsError(f"{word}={count!r} is wrong. Pass an int of at least 1.")

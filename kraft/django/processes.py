@@ -54,7 +54,8 @@ class _StacksFile:
             self._descriptor, self.path = tempfile.mkstemp(prefix="kraft-task-")
         except OSError as error:  # as in a read-only container
             _log.warning("a timeout will not show where its task hung: %s", error)
-            self._descriptor, self.path = os.open(os.devnull, os.O_RDONLY), os.devnull
+            self._descriptor = os.open(os.devnull, os.O_RDONLY)
+            self.path = os.devnull
 
     def read(self) -> str:
         """All stacks but the last, which is that of the main thread."""
@@ -119,7 +120,8 @@ class _TaskProcess:
 
     def _ask(self, request: object) -> Any:
         """Return the answer. Raises TaskTimeoutError or TaskProcessError when the process is gone."""
-        deadline, coroutines = math.inf, ""
+        deadline = math.inf
+        coroutines = ""
         with suppress(EOFError, OSError):
             self._pipe.send(request)
             while self._pipe.poll(_seconds_until(deadline + _STACKS_WAIT)):

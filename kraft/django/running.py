@@ -108,7 +108,8 @@ class TaskRunner:
             raise TaskNotBegunError from None
 
     def _start(self, record: QueueTask[Any, Ticket], held: ExitStack) -> _Started | None:
-        ticket, rows = record.value, stored_tasks().filter(pk=record.value.id, backend=self._alias)
+        ticket = record.value
+        rows = stored_tasks().filter(pk=record.value.id, backend=self._alias)
         while (row := rows.first()) is not None:
             if not may_start(row, ticket):
                 return None

@@ -56,7 +56,8 @@ def destination(runtime: ClientRuntime, *topics: str) -> str:
 async def ensure_topic(runtime: ClientRuntime, options: BackendOptions, queue: str, priority: int = 0) -> str:
     """Create the topic for a queue and one of Django's priorities, and return its name."""
     runtime.check()
-    topic, cluster = options.topic(queue), runtime.cluster
+    topic = options.topic(queue)
+    cluster = runtime.cluster
     runtime.lookup.creators[topic] = partial(ensure_topic, runtime, options, queue)
     if topic not in cluster.topics:
         with explained():
@@ -77,7 +78,8 @@ async def send(runtime: ClientRuntime, options: BackendOptions, row: StoredTask)
 
     After a KafkaError or a TimeoutError, the record may still arrive.
     """
-    key, value = str(row.id).encode(), msgspec.json.encode(Ticket(row.id, row.task_path, uuid.uuid4()))
+    key = str(row.id).encode()
+    value = msgspec.json.encode(Ticket(row.id, row.task_path, uuid.uuid4()))
     due_ms = 0 if row.run_after is None else math.ceil(row.run_after.timestamp() * 1000)
     async with asyncio.timeout(options.send_timeout):
         topic = await ensure_topic(runtime, options, row.queue_name, row.priority)

@@ -30,7 +30,8 @@ from django.db.backends.signals import connection_created
 
 _log = logging.getLogger(__name__)
 
-_END_TIMEOUT, _END_POLL = 60.0, 0.05
+_END_TIMEOUT = 60.0
+_END_POLL = 0.05
 """Seconds in which a session must roll back and end, and between the checks."""
 _REFUSED_TIMEOUT = 1.0
 """Seconds in which a session that this user may not end can end by itself."""
@@ -212,11 +213,13 @@ def _mark_for_caller(connection: Any) -> None:
 
 def _mark(connection: Any, attempts: set[Attempt]) -> None:
     """Let an open connection hold the marks of exactly these attempts."""
-    locks, session = _LOCKS[connection.vendor], _SESSIONS.get(connection.connection)
+    locks = _LOCKS[connection.vendor]
+    session = _SESSIONS.get(connection.connection)
     if (session is None and not attempts) or not locks.can_change(connection):
         return
     if session is None:
-        session = _SESSIONS[connection.connection] = _Session(locks.are_usable(connection))
+        session = _Session(locks.are_usable(connection))
+        _SESSIONS[connection.connection] = session
         if not session.is_markable:
             _note_unmarkable(connection.alias)
     for each in session.locks.keys() - attempts:
@@ -310,7 +313,8 @@ def _connect_directly(connection: Any) -> None:
 
 
 def _end_holders(connection: Any, keys: Sequence[int]) -> bool:
-    locks, deadline = _LOCKS[connection.vendor], time.monotonic() + _END_TIMEOUT
+    locks = _LOCKS[connection.vendor]
+    deadline = time.monotonic() + _END_TIMEOUT
     asked: set[int] = set()
     while holders := {holder for key in keys for holder in locks.holders(connection, key)}:
         if time.monotonic() > deadline:

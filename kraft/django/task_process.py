@@ -95,9 +95,11 @@ class _TaskServer:
         while True:
             request = self._pipe.recv()  # blocks the event loop, which has nothing else to do
             if isinstance(request, str):
-                kind, answer = Report.LOADED, await threads.run(_import_problem, request)
+                kind = Report.LOADED
+                answer = await threads.run(_import_problem, request)
             else:
-                kind, answer = Report.DONE, await threads.run(self._call, request)
+                kind = Report.DONE
+                answer = await threads.run(self._call, request)
             if self._launch.reloads:
                 files = autoreload.iter_all_python_module_files()
                 self._report(Report.IMPORTED, files - self._reported_files)

@@ -73,7 +73,8 @@ class Worker:
 
     async def run(self) -> None:
         """Work until SIGTERM or SIGINT. A second signal gives the running tasks back, and cancels."""
-        main, loop = asyncio.current_task(), asyncio.get_running_loop()
+        main = asyncio.current_task()
+        loop = asyncio.get_running_loop()
         assert main is not None
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._obey_signal, main)
@@ -130,7 +131,8 @@ class Worker:
         return queue
 
     async def _open_queue(self) -> Queue[Any, Ticket]:
-        options, k = self._options, await Client(self._runtime)
+        options = self._options
+        k = await Client(self._runtime)
         names = [await ensure_topic(self._runtime, self._backend, queue) for queue in options.queues]
         keywords = self._backend.group | QueueOptions(
             order=options.order, drain_timeout_ms=round(options.drain_timeout * 1000)

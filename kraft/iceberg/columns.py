@@ -143,7 +143,8 @@ class Columns:
             for field, family in self.by_field(columns).items():
                 origins = {".".join((*path, column.name)): self.origin(column) for column in family}
                 names = [name for name, origin in origins.items() if not origin.is_placeholder]
-                full_name, listed = ".".join((*path, field)), ", ".join(names)
+                full_name = ".".join((*path, field))
+                listed = ", ".join(names)
                 verb = "may be" if any(origin.is_guessed for origin in origins.values()) else "is"
                 if len(names) > 1:
                     remedy = f"cast them to one type and read coalesce({listed})"
@@ -185,7 +186,8 @@ class Columns:
         """A column with new ids. A struct in it has no fields yet."""
         if is_partly_converted(kind):
             kind = kind.field(0).type
-        number = self.last_id = self.last_id + 1
+        number = self.last_id + 1
+        self.last_id = number
         if pa.types.is_struct(kind):
             kind = pa.struct([])
         elif pa.types.is_map(kind):
@@ -233,7 +235,8 @@ class _Struct:
             except _FullError:
                 add_field(self.leftovers, field.name, leftovers_of(values))
                 continue
-            self.columns[fitted.column.name], self.placed[fitted.column.name] = fitted.column, fitted.values
+            self.columns[fitted.column.name] = fitted.column
+            self.placed[fitted.column.name] = fitted.values
             add_field(self.leftovers, field.name, fitted.leftovers)
             self._update_origin(fitted, hints)
         if structs.null_count < len(structs):
@@ -255,12 +258,14 @@ class _Struct:
             if former in self._families and former not in present:
                 self._families[name] = self._families.pop(former)
                 for origin in map(self._table.origin, self._families[name]):
-                    origin.field, origin.aliases = name, (*origin.aliases, former)
+                    origin.field = name
+                    origin.aliases = (*origin.aliases, former)
                 break
         return name
 
     def _in_old_column(self, name: str, values: pa.Array) -> _Fitted | None:
-        family, origin_of = self._families.get(name, []), self._table.origin
+        family = self._families.get(name, [])
+        origin_of = self._table.origin
         if name in self.columns and origin_of(self.columns[name]).is_guessed:
             family = [self.columns[name], *family]  # the column may have been this field's all along
         for column in sorted(family, key=lambda column: origin_of(column).is_placeholder):
@@ -275,11 +280,13 @@ class _Struct:
 
     def _in_new_column(self, name: str, values: pa.Array, hints: Hints) -> _Fitted:
         """Empty values show no type. They leave the field's name to the first value that does."""
-        table, most_ids = self._table, _MOST_IDS[min(self._depth, len(_MOST_IDS) - 1)]
+        table = self._table
+        most_ids = _MOST_IDS[min(self._depth, len(_MOST_IDS) - 1)]
         # A zero byte would end the name on its way to DuckDB.
         if table.last_id >= most_ids or len(name) > MAX_NAME_CHARACTERS or "\0" in name:
             raise _FullError
-        is_placeholder, last_id = _is_empty(values), table.last_id
+        is_placeholder = _is_empty(values)
+        last_id = table.last_id
         if is_placeholder:
             values = _as_placeholders(values)
         try:
@@ -311,7 +318,8 @@ class _Struct:
         else:
             origin.has_default = origin.has_default or hints.has_default or hints.default is not None
         if origin.required_by != hints.required_by:
-            origin.required_by, origin.default = "", None
+            origin.required_by = ""
+            origin.default = None
         if hints.has_default and origin.default != hints.default:  # the registry knows which is newer
             origin.default = None
         if self._is_plain_json and fitted.column.type == pa.string() and not origin.has_times:
@@ -324,7 +332,8 @@ class _Struct:
     def _fit(self, column: pa.Field, values: pa.Array) -> _Fitted:
         """Raises _MisfitError, or _FullError for a new column. Either comes before an origin has changed."""
         values, misfits = split_misfits(values)
-        have, new = column.type, values.type
+        have = column.type
+        new = values.type
         if pa.types.is_null(have):  # a new column, none of whose values could be converted
             raise _FullError
         if pa.types.is_null(new):
@@ -344,7 +353,8 @@ class _Struct:
             fitted = _Fitted(column.with_type(kind), maps, collected(values, items.leftovers))
         elif pa.types.is_list(have) and pa.types.is_list(new):
             items = self._fit(have.value_field, items_of(values))
-            lists, kind = with_items(values, lambda _: items.values), pa.list_(items.column)
+            lists = with_items(values, lambda _: items.values)
+            kind = pa.list_(items.column)
             fitted = _Fitted(column.with_type(kind), lists, collected(values, items.leftovers))
         else:
             fitted = _fit_scalars(column, values)
@@ -353,7 +363,8 @@ class _Struct:
 
 
 def _fit_scalars(column: pa.Field, values: pa.Array) -> _Fitted:
-    have, new = column.type, values.type
+    have = column.type
+    new = values.type
     if have == new:
         return _Fitted(column, values, {})
     if (have, new) in _WIDER or _is_longer_decimal(new, have):

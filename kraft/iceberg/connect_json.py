@@ -57,7 +57,8 @@ def by_schema(bodies: pa.Array) -> Iterator[Payloads]:
         yield _payloads(
             rows.filter(is_alike), pc.binary_slice(bodies.filter(is_alike), len(head), -1), schema
         )
-        rows, bodies = rows.filter(pc.invert(is_alike)), bodies.filter(pc.invert(is_alike))
+        rows = rows.filter(pc.invert(is_alike))
+        bodies = bodies.filter(pc.invert(is_alike))
     groups: defaultdict[bytes, dict[int, bytes]] = defaultdict(dict)
     for row, body in zip(rows.to_pylist(), bodies.to_pylist(), strict=True):
         schema, payload = _split(body)
@@ -83,7 +84,8 @@ def _payloads(rows: pa.Array, texts: pa.Array, schema_text: bytes) -> Payloads:
 
 
 def _declared(schema: Any, depth: int) -> Declared:
-    kind, name = schema["type"], str(schema.get("name"))
+    kind = schema["type"]
+    name = str(schema.get("name"))
     if depth >= MAX_DEPTH:
         return Declared()
     if kind == "struct":

@@ -50,7 +50,8 @@ def copy_to_folder(origin: OwnedFiles, source: Table, files: OwnedFiles, folder:
     inherited = ("last-sequence-number", "last-column-id", "schemas", "properties")
     base = new_table(folder)
     base = base._replace(metadata=base.metadata | {key: source.metadata[key] for key in inherited})
-    old, new = DataFiles(origin, source), DataFiles(files, base)
+    old = DataFiles(origin, source)
+    new = DataFiles(files, base)
     _copy_files(origin, files, source, map(source.name_in_folder, old.data))
     for old_path, file in old.data.items():
         path = f"{location_of(folder)}/{source.name_in_folder(old_path)}"

@@ -109,7 +109,8 @@ class DataFiles:
 
     def remove_rows(self, path: str, columns: list[str], is_removed: Callable[[Any], pa.Array]) -> None:
         """Delete the rows of a data file that a test of some columns selects."""
-        found, start = [], 0
+        found = []
+        start = 0
         for batch in self.batches(path, columns):
             chosen = is_removed(batch).fill_null(False)
             found.append(pc.add(pc.indices_nonzero(chosen).cast(pa.int64()), start))
@@ -128,7 +129,8 @@ class DataFiles:
             pq.write_table(rows, sink, store_schema=False, **self._encoding)
             data = sink.getvalue()
             statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), _DELETES, {})
-            statistics["lower_bounds"][PATH_ID] = statistics["upper_bounds"][PATH_ID] = path.encode()
+            statistics["lower_bounds"][PATH_ID] = path.encode()
+            statistics["upper_bounds"][PATH_ID] = path.encode()
             self.deletes[path] = self._store(data, DataFileContent.POSITION_DELETES, len(rows), statistics)
 
     def rewrite(self, paths: Sequence[str], columns: Columns) -> None:
@@ -138,7 +140,8 @@ class DataFiles:
 
         def live_rows() -> Iterator[pa.RecordBatch]:
             for path in paths:
-                deleted, start = self.deleted(path), 0
+                deleted = self.deleted(path)
+                start = 0
                 for batch in self.batches(path, None, most_rows):
                     values = dict(zip(batch.schema.names, batch.columns, strict=True))
                     rows = as_batch(values, columns.schema, len(batch))
@@ -159,7 +162,8 @@ class DataFiles:
 
     def open(self, path: str) -> pq.ParquetFile:
         """A live data file."""
-        name, is_small = self.base.name_in_folder(path), self.data[path].file_size_in_bytes < 1 << 20
+        name = self.base.name_in_folder(path)
+        is_small = self.data[path].file_size_in_bytes < 1 << 20
         source = pa.BufferReader(read_whole(self._files, name)) if is_small else RangeFile(self._files, name)
         return pq.ParquetFile(source, pre_buffer=False)
 
@@ -214,12 +218,14 @@ class DataFiles:
 
 
 def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
-    group, size = [], 0
+    group = []
+    size = 0
     for batch in filter(len, batches):
         group.append(batch)
         size += batch.nbytes
         if size >= ROW_GROUP_BYTES:
             yield pa.Table.from_batches(group)
-            group, size = [], 0
+            group = []
+            size = 0
     if group:
         yield pa.Table.from_batches(group)

@@ -50,20 +50,24 @@ def open_events(
 
     `json` is the origin of the values, unless their schema is from the registry.
     """
-    fields, numbers = fields_of(values), row_numbers(len(values))
+    fields = fields_of(values)
+    numbers = row_numbers(len(values))
     is_envelope = _is_envelope(fields)
 
     def field(name: str, kind: pa.DataType) -> pa.Array:
         return fields[name] if name in fields and fields[name].type == kind else pa.nulls(len(values), kind)
 
     if is_envelope:
-        after, operations = fields.get("after"), field("op", pa.string())
+        after = fields.get("after")
+        operations = field("op", pa.string())
         captured = field("ts_us", pa.int64()).cast(MOMENT)
     else:
         is_deleted = pc.coalesce(
             pc.equal(field(_DELETED, pa.string()), "true"), field(_DELETED, pa.bool_()), False
         )
-        after, operations, captured = values, pc.if_else(is_deleted, "d", "c"), pa.nulls(len(values), MOMENT)
+        after = values
+        operations = pc.if_else(is_deleted, "d", "c")
+        captured = pa.nulls(len(values), MOMENT)
     if after is None or not pa.types.is_struct(after.type):
         after = pa.nulls(len(values))
 

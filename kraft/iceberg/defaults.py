@@ -95,7 +95,8 @@ def _under_former_name(columns: Columns, stored: Iterable[pa.Field], field: pa.F
 
 
 def _take_default(columns: Columns, column: pa.Field, field: pa.Field) -> None:
-    origin, hints = columns.origin(column), hints_of(field)
+    origin = columns.origin(column)
+    hints = hints_of(field)
     is_same_type = origin.required_by == hints.required_by
     if origin.required_by and hints.required_by and not is_same_type:
         return

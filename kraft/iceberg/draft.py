@@ -29,12 +29,14 @@ class Draft:
     def __init__(self, files: Files, base: Table, *, is_temporary: bool = False) -> None:
         self.base = base
         self.stored = DataFiles(files, base, is_temporary=is_temporary)
-        self.data, self.deletes = self.stored.data, self.stored.deletes
+        self.data = self.stored.data
+        self.deletes = self.stored.deletes
         self.fitting = Fitting(base.columns())
         self.columns = self.fitting.columns
         self.progress = base.progress
         self._files = files
-        self._taken_bytes = self._taken_records = 0
+        self._taken_bytes = 0
+        self._taken_records = 0
         self._earlier_rows = sum(file.record_count for file in self.data.values())
         self._file: NewFile | None = None
         self._waiting: list[pa.RecordBatch] = []
@@ -87,7 +89,8 @@ class Draft:
     def finish(self, *, is_merge: bool = False) -> Change:
         """Store the remaining rows, and apply the upserts."""
         self._store_file()
-        upserts, self._upserts = self._upserts, None
+        upserts = self._upserts
+        self._upserts = None
         if upserts is not None:
             if self._has_events and not self.source.has_decoded_keys:
                 self._note_old_types()
@@ -132,14 +135,17 @@ class Draft:
             self._write_waiting(self._file)
 
     def _write_waiting(self, file: NewFile) -> None:
-        waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        waiting = self._waiting
+        self._waiting = []
+        self._waiting_bytes = 0
         if any(map(len, waiting)):
             if self._upserts is not None:
                 self._upserts.add_rows(waiting, file.rows)
             file.write(pa.Table.from_batches(waiting))
 
     def _store_file(self) -> None:
-        file, self._file = self._file, None
+        file = self._file
+        self._file = None
         if file is not None:
             self._write_waiting(file)
             path = self.stored.add(file)

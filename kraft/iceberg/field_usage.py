@@ -179,7 +179,8 @@ class FieldUsage:
 
     def _expanded(self, star: SyntaxNode, scope: _Scope) -> list[_Column]:
         """The columns of `*` or of COLUMNS."""
-        table, chooser = star["relation_name"].casefold(), star.get("expr") or {}
+        table = star["relation_name"].casefold()
+        chooser = star.get("expr") or {}
         if chooser.get("class") == "STAR":
             return self._expanded(chooser, scope)
         excluded = set(map(str.casefold, star["exclude_list"]))

@@ -20,12 +20,14 @@ class Fitting:
 
     def as_batch(self, rows: Rows) -> pa.RecordBatch:
         """The rows with all columns of the table, whose schema grows as they need."""
-        columns, count = dict(rows.own), len(rows.stored)
+        columns = dict(rows.own)
+        count = len(rows.stored)
         if rows.values is not None:
             placed, leftovers = self.columns.place(rows.values, is_plain_json=rows.is_plain_json)
             columns |= placed
             if leftovers:
-                rest, no_errors = self.columns.rest_column(), pa.nulls(count, pa.string())
+                rest = self.columns.rest_column()
+                no_errors = pa.nulls(count, pa.string())
                 columns[rest] = as_json_texts(leftovers, count)
                 reason = f"some values fit no column, and are kept as JSON in {rest}"
                 errors = pc.if_else(columns[rest].is_valid(), reason, no_errors)

@@ -92,7 +92,8 @@ class _OverlaidFiles:
 class TableFileSystem(fsspec.AbstractFileSystem):  # type: ignore[misc]
     """Gives DuckDB the files `kraft://FOLDER/NAME`."""
 
-    protocol, cachable = _SCHEME, False
+    protocol = _SCHEME
+    cachable = False
 
     def __init__(self) -> None:
         super().__init__()
@@ -128,7 +129,8 @@ class TopicRows:
             if error.code not in _UNKNOWN_CALL:
                 raise
             opened = OpenedTable()
-        files, table = _OverlaidFiles(cluster, topic.name, scratch), new_table(topic.topic_id.hex())
+        files = _OverlaidFiles(cluster, topic.name, scratch)
+        table = new_table(topic.topic_id.hex())
         if opened.metadata:
             table = await asyncio.to_thread(load_table, files, opened.folder, opened.metadata)
         return cls(topic.name, opened, files, Draft(files, table, is_temporary=True))

@@ -25,7 +25,8 @@ def leftovers_of(values: pa.Array | None) -> Leftovers:
     values, misfits = split_misfits(values)
     if misfits is not None:
         return leftovers_of(values) | leftovers_of(misfits)
-    kind, rows = values.type, pc.indices_nonzero(values.is_valid()).to_pylist()
+    kind = values.type
+    rows = pc.indices_nonzero(values.is_valid()).to_pylist()
     if pa.types.is_struct(kind):
         objects: Leftovers = {row: {} for row in rows}
         for name, part in fields_of(values).items():
@@ -59,7 +60,8 @@ def collected(collections: pa.Array, items: Leftovers) -> Leftovers:
     if not items:
         return {}
     offsets, entries = entries_of(collections)
-    starts, is_valid = offsets.to_pylist(), collections.is_valid().to_pylist()
+    starts = offsets.to_pylist()
+    is_valid = collections.is_valid().to_pylist()
     keys = leftovers_of(entries.field(0)) if pa.types.is_map(collections.type) else None
     found: Leftovers = {}
     for position, item in items.items():

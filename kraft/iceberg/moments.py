@@ -77,7 +77,8 @@ class Moment:
     ) -> None:
         """Settle producers. Both middle arguments were found between the two looks."""
         if not self._first_ends:
-            self._first_ends, self.unsettled = watermarks, {*before, *after}
+            self._first_ends = watermarks
+            self.unsettled = {*before, *after}
         self.ends = watermarks
         for producer in list(self.unsettled):
             states = after.get(producer, {})
@@ -97,7 +98,8 @@ async def fix_moment(
     cluster: ClusterClient, partitions: Sequence[TopicPartition], wait: float
 ) -> tuple[Moment, list[str]]:
     """The moment, and warnings. Waits up to `wait` seconds for the transactions that are open at it."""
-    moment, warnings = Moment(), []
+    moment = Moment()
+    warnings = []
     if problem := await _settle(cluster, partitions, moment):
         warnings.append(f"the result may have only a part of a recent transaction: {problem}")
     now = asyncio.get_running_loop().time
@@ -109,7 +111,8 @@ async def fix_moment(
             break
         await asyncio.sleep(5 * _PAUSE)
     if held:
-        hidden, (topic, number) = sum(moment.ends[key] - held[key] for key in held), min(held)
+        hidden = sum(moment.ends[key] - held[key] for key in held)
+        (topic, number) = min(held)
         others = f" and {len(held) - 1} more" if len(held) > 1 else ""
         warnings.append(
             f"an open transaction holds back the last {hidden:,} offsets of {topic}-{number}{others}: the "
@@ -179,7 +182,8 @@ async def _look(cluster: ClusterClient, partitions: Sequence[TopicPartition]) ->
                     raise KafkaError(ErrorCode.of(partition.error_code))
                 key = TopicPartition(topic.name, partition.partition_index)
                 for producer in partition.active_producers:
-                    start, has_marker = producer.current_txn_start_offset, producer.coordinator_epoch >= 0
+                    start = producer.current_txn_start_offset
+                    has_marker = producer.coordinator_epoch >= 0
                     if start >= 0 or has_marker:
                         look[producer.producer_id][key] = ProducerState(
                             producer.producer_epoch, producer.last_sequence, start if start >= 0 else None
@@ -225,7 +229,8 @@ class MomentReader(TopicReader):
 
     async def add(self, draft: Draft, settings: TableSettings, partition: int, records: LazyRecords) -> None:
         """See `TopicReader`."""
-        key, start = TopicPartition(self._topic, partition), 0
+        key = TopicPartition(self._topic, partition)
+        start = 0
 
         def is_visible(span: Span) -> bool:
             header = span[0].header

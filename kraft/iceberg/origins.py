@@ -70,7 +70,8 @@ def guessed_origin(column: pa.Field, earlier: Sequence[pa.Field], reserved: Cont
 
     These releases named a field's second column like `price_double`, but a field can have such a name too.
     """
-    typed, kind = _TYPED_NAME.fullmatch(column.name), type_name(column.type)
+    typed = _TYPED_NAME.fullmatch(column.name)
+    kind = type_name(column.type)
     if typed is None or typed[2] not in (kind, _BEFORE_WIDENING.get(kind)):
         return Origin(column.name)
     stem = typed[1]

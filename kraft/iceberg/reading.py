@@ -114,7 +114,8 @@ class TopicReader:
             return ends.get(TopicPartition(self._topic, partition), Found(*progress.of(partition)[:2]))
 
         def is_contradicted(partition: int) -> bool:
-            position, end = progress.of(partition), end_of(partition)
+            position = progress.of(partition)
+            end = end_of(partition)
             is_truncated = end.offset < position.offset or end.epoch != position.epoch
             return is_truncated or position.has_missed_tombstones(purges.get(partition, 0))
 
@@ -124,10 +125,14 @@ class TopicReader:
             if progress.of(partition).offset and is_contradicted(partition)
         }
         if outdated and settings.opens_envelopes:  # an event may have removed rows of any partition
-            outdated, draft.source = set(partitions), draft.source.before_second_reading()
+            outdated = set(partitions)
+            draft.source = draft.source.before_second_reading()
         for partition in partitions:
-            position, purged_to, end = progress.of(partition), purges.get(partition, 0), end_of(partition)
-            has_epoch, is_outdated = end.epoch == position.epoch, partition in outdated
+            position = progress.of(partition)
+            purged_to = purges.get(partition, 0)
+            end = end_of(partition)
+            has_epoch = end.epoch == position.epoch
+            is_outdated = partition in outdated
             if position.offset and (is_outdated or begins_upserts):
                 is_exact = has_epoch and not (settings.has_upserts or progress.has_transactions)
                 again = end if is_exact else Found(min(starts[partition], position.offset))
@@ -158,7 +163,8 @@ class TopicReader:
             lazy=True,
             buffer_bytes=_FETCH_BYTES,
         )
-        bell, now = Bell(), asyncio.get_running_loop().time
+        bell = Bell()
+        now = asyncio.get_running_loop().time
         fetcher = Fetcher(self._cluster, options, bell, quiet=True)
         positions = {TopicPartition(self._topic, it): Found(*draft.progress.of(it)[:2]) for it in unread}
         fetcher.add(positions, {self._topic: self._topic_id})
@@ -166,7 +172,8 @@ class TopicReader:
         try:
             deadline = now() + PATIENCE
             while unread and not draft.is_full(limit) and now() < deadline:
-                fetched, reached = fetcher.take(), fetcher.exact_positions
+                fetched = fetcher.take()
+                reached = fetcher.exact_positions
                 if any(fetcher.take_reset(key) is not None for key in reached):
                     raise TableError(f"records of {self._topic} were removed during a round")
                 for key, found in reached.items():

@@ -58,7 +58,8 @@ class Chunk:
         raw = raw_columns(spans)
         fits = pc.and_(pc.greater_equal(raw.timestamps, -_LAST_MS), pc.less_equal(raw.timestamps, _LAST_MS))
         has_time = pc.and_(pc.not_equal(raw.timestamps, -1), fits)
-        self.stored = self.bodies = raw.values
+        self.stored = raw.values
+        self.bodies = self.stored
         self.own = {
             "_key": raw.keys,
             "_kafka_partition": pa.repeat(pa.scalar(partition, pa.int32()), len(raw.offsets)),
@@ -182,7 +183,8 @@ class RowDecoder:
             if not prefix and not settings.uses_latest_schema:
                 self._decoders[prefix] = JsonDecoder()
                 continue
-            key, stored = _schema_key(prefix), None
+            key = _schema_key(prefix)
+            stored = None
             if not prefix:
                 stored = await self._registry.version(self._subject)
             elif len(self.missing) >= _MAX_MISSING:

@@ -79,8 +79,10 @@ class Query:
             raise QueryError(_first_line(error)) from None
 
     def _run(self, *, parses_times: bool) -> pa.Table:
-        self.warnings, self._sequences = [], {}
-        names, views = set(spelled_names(self._tree)), {}
+        self.warnings = []
+        self._sequences = {}
+        names = set(spelled_names(self._tree))
+        views = {}
         for parts, rows in self._topics.items():
             stored = f"({rows.select(self._database, self._file_system)}) AS stored"
             view = View(

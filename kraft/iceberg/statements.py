@@ -80,7 +80,8 @@ def named_tables(tree: SyntaxNode) -> list[tuple[str, ...]]:
 
 def _copied_sources(text: str) -> Iterator[str]:
     """DuckDB shows only the syntax trees of queries. So `COPY x TO` becomes `FROM x`, for each word TO."""
-    data, (first, *others) = text.encode(), _token_starts(text)
+    data = text.encode()
+    (first, *others) = _token_starts(text)
     if copy := _COPY.match(data, first):
         for start in others:
             if _TO.match(data, start):

@@ -91,14 +91,18 @@ def _bounds(kind: pa.DataType, parts: list[pq.Statistics]) -> tuple[bytes, bytes
     if pa.types.is_decimal(kind):
         unscaled = [int.from_bytes(raw, signed=True) if isinstance(raw, bytes) else raw for raw in values]
         return _shortest(min(unscaled)), _shortest(max(unscaled))
-    least, most = min(values), max(values)
+    least = min(values)
+    most = max(values)
     if pa.types.is_floating(kind):
-        least, most = least or -0.0, most or 0.0  # Iceberg orders the two zeros
+        # Iceberg orders the two zeros.
+        least = least or -0.0
+        most = most or 0.0
     if layout := _FORMATS.get(parts[0].physical_type):
         return struct.pack(layout, least), struct.pack(layout, most)
     encoding, greatest = ("utf-8", sys.maxunicode) if pa.types.is_string(kind) else ("latin-1", 0xFF)
     try:
-        lower, upper = least.decode(encoding)[:BOUND_LENGTH], _truncated_up(most.decode(encoding), greatest)
+        lower = least.decode(encoding)[:BOUND_LENGTH]
+        upper = _truncated_up(most.decode(encoding), greatest)
     except UnicodeDecodeError:
         return b"", None
     return lower.encode(encoding), None if upper is None else upper.encode(encoding)

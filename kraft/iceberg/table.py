@@ -210,7 +210,9 @@ def write_version(
     files: Files, base: Table, change: Change | None, kept: list[dict[str, Any]], now_ms: int
 ) -> Table:
     """Store the version after `base`, with the `kept` snapshots. Without a change, no snapshot is added."""
-    version, schemas, written = base.version + 1, list(base.metadata["schemas"]), base.manifests
+    version = base.version + 1
+    schemas = list(base.metadata["schemas"])
+    written = base.manifests
     now_ms = max(now_ms, base.metadata.get("last-updated-ms", 0))  # Java refuses times that go back
     snapshots = list(kept)
     if change is not None:
@@ -219,7 +221,8 @@ def write_version(
             schemas.append(schema | {"schema-id": schemas[-1]["schema-id"] + 1})
         snapshot, written = _write_snapshot(files, base, change, schemas[-1])
         snapshots.append(snapshot | {"timestamp-ms": now_ms})
-    used, current = {snapshot["schema-id"] for snapshot in snapshots}, snapshots[-1]["snapshot-id"]
+    used = {snapshot["schema-id"] for snapshot in snapshots}
+    current = snapshots[-1]["snapshot-id"]
     metadata = base.metadata | {
         "last-sequence-number": version,
         "last-updated-ms": now_ms,
@@ -256,7 +259,8 @@ def _metadata_log(base: Table, oldest_version: int) -> list[dict[str, Any]]:
 def _write_snapshot(
     files: Files, base: Table, change: Change, schema: dict[str, Any]
 ) -> tuple[dict[str, Any], dict[ManifestFile, Sequence[ManifestEntry]]]:
-    version, snapshot_id = base.version + 1, int.from_bytes(os.urandom(8)) >> 1
+    version = base.version + 1
+    snapshot_id = int.from_bytes(os.urandom(8)) >> 1
     written: dict[ManifestFile, Sequence[ManifestEntry]] = {}
     loose: list[ManifestEntry] = []
     for manifest, entries in base.manifests.items():
@@ -285,7 +289,8 @@ def _write_snapshot(
             manifest = writer.to_manifest_file()
             manifest.sequence_number = version
             written[manifest] = [entry for entry in entries if entry.status != Status.DELETED]
-    parent, output = base.metadata.get("current-snapshot-id"), _Output(files, base)
+    parent = base.metadata.get("current-snapshot-id")
+    output = _Output(files, base)
     with manifests.write_manifest_list(2, output, snapshot_id, parent, version, "deflate") as listing:
         if written:
             listing.add_manifests(list(written))

@@ -72,7 +72,8 @@ def count_expired(draft: Draft, before_ms: int, most_read: int = 5_000_000) -> i
     The bounds decide for most files. Of the others, up to `most_read` timestamps are read, and the remaining
     files count in full.
     """
-    limit, count = before_ms * 1000, 0
+    limit = before_ms * 1000
+    count = 0
     for path, file in draft.data.items():
         bounds = draft.stored.bounds(file, draft.columns.schema.field("_timestamp"))
         if bounds is None or bounds[0] >= limit:

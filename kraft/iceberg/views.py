@@ -116,9 +116,11 @@ class View:
 
     def _fields(self, struct: _Value, reserved: Sequence[str] = ()) -> dict[str, str]:
         """The expression for each field. Stored names and former names are added if the query uses them."""
-        families, taken = self._families(struct), {name.casefold() for name in reserved}
+        families = self._families(struct)
+        taken = {name.casefold() for name in reserved}
         field_names = {field.casefold() for field in families}
-        shown, optional = {}, {}
+        shown = {}
+        optional = {}
         for field, family in families.items():
             name = field
             if not field or field.casefold() in taken:
@@ -185,7 +187,8 @@ class View:
             self.doubts.add(Use.ORDERED | Use.EQUATED, _TIMES_AS_TEXT.format(field), field)
         if len(family) > 1:
             return f"coalesce({', '.join(self._in_one_type(values))})"
-        origin, (sql,) = origins[0], self._in_one_type(values)
+        origin = origins[0]
+        (sql,) = self._in_one_type(values)
         if origin.time_type and self._parses_times:
             return f"{sql}::{origin.time_type}"
         return sql if origin.default is None else self._with_default(sql, struct, family[0])
@@ -261,7 +264,8 @@ class View:
         self, values: Sequence[_Value], convert: Callable[[Sequence[_Value]], list[str]]
     ) -> list[str]:
         """Lists or maps with converted items."""
-        variable, is_map = next(self._variables), pa.types.is_map(values[0].kind)
+        variable = next(self._variables)
+        is_map = pa.types.is_map(values[0].kind)
 
         def item_of(value: _Value) -> _Value:
             items = f"map_values({value.sql})" if is_map else value.sql
@@ -329,7 +333,8 @@ class View:
         return [self._json(value) for value in values]
 
     def _json(self, value: _Value) -> str:
-        sql, kind = value.sql, value.kind
+        sql = value.sql
+        kind = value.kind
         if pa.types.is_struct(kind):
             entries = []
             for field, family in self._families(value).items():

@@ -56,7 +56,8 @@ class TableWriter:
     ) -> bool:
         """Commit new records, if there are any. Returns whether more records wait."""
         began_ms = self._wall_ms()
-        ends, draft = await reader.ends(), Draft(self._files, self.table)
+        ends = await reader.ends()
+        draft = Draft(self._files, self.table)
         await reader.align(draft, settings, list(ends))
         aligned = draft.stored.change(draft.columns, draft.progress, is_merge=False)
         if aligned.operation == "delete" and not settings.has_upserts:
@@ -84,7 +85,8 @@ class TableWriter:
         if not (settings.is_mirrored and reader.decoder.missing):
             self._lacks_schema_since = None
             return
-        since = self._lacks_schema_since = self._lacks_schema_since or self._wall_ms()
+        since = self._lacks_schema_since or self._wall_ms()
+        self._lacks_schema_since = since
         if self._wall_ms() - since < SCHEMA_PATIENCE_MS:
             raise TableError(
                 "a record waits up to 10 minutes for its schema, which the mirror has not copied"
@@ -112,7 +114,8 @@ class TableWriter:
             raise MissingFileError(
                 f"{min(missing)} of the table's folder {self.table.folder} is missing or truncated"
             )
-        day, budget = self._wall_ms() // upkeep.DAY_MS, SAMPLE_BYTES if downloads else 0
+        day = self._wall_ms() // upkeep.DAY_MS
+        budget = SAMPLE_BYTES if downloads else 0
         for name in sorted(names, key=lambda name: blake2s(f"{day} {name}".encode()).digest()):
             if budget <= 0:
                 break
@@ -128,9 +131,11 @@ class TableWriter:
             change = await asyncio.to_thread(draft.finish)
             if change.added or change.removed:
                 await self.commit(change)
-        draft, merges = Draft(self._files, self.table), 0
+        draft = Draft(self._files, self.table)
+        merges = 0
         if is_daily:
-            self._due, self._cleaned_ms = frozenset(draft.deletes), now_ms
+            self._due = frozenset(draft.deletes)
+            self._cleaned_ms = now_ms
         merge = partial(upkeep.merge_some, draft, due=self._due)
         while merges < _MERGES_PER_ROUND and await asyncio.to_thread(merge):
             merges += 1

@@ -156,7 +156,8 @@ class ManagedProcess:
             raise ValueError(f"{self.name} is already running")
         self._log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
         self._process, read_end = self._spawn()
-        self._ended, pid = watch_exit(self._process), self._process.pid
+        self._ended = watch_exit(self._process)
+        pid = self._process.pid
         try:
             async with fair_timeout(timeout, lambda: (pid, *others())):
                 line = await read_line(read_end, _MAX_READY_BYTES)

@@ -53,7 +53,9 @@ def _serve() -> None:
     parent = os.getpid()
     with socket.socket(fileno=os.dup(0)) as requests:
         while descriptors := posix.socket.recv_fds(requests, 1, 3)[1]:
-            channel, log, ready = socket.socket(fileno=descriptors[0]), descriptors[1], descriptors[2]
+            channel = socket.socket(fileno=descriptors[0])
+            log = descriptors[1]
+            ready = descriptors[2]
             with channel.makefile("rb") as lines:
                 arguments, environment = json.loads(lines.readline())
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])  # until `channels` has the child

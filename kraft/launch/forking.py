@@ -65,7 +65,8 @@ class ForkServer:
         if self._running is not None:
             return
         with contextlib.ExitStack() as running:
-            log = self._log = running.enter_context(tempfile.TemporaryFile())
+            log = running.enter_context(tempfile.TemporaryFile())
+            self._log = log
             self._requests, theirs = socket.socketpair()
             running.enter_context(self._requests)
             theirs.setblocking(True)  # despite an application's socket.setdefaulttimeout

@@ -202,6 +202,11 @@ def kraft_program(_: NodePlan) -> Sequence[str]:
     return (sys.executable, "-P", "-m", "kraft")  # -P: import nothing from the working directory
 
 
+def _forked_program(_: NodePlan) -> Sequence[str]:
+    """The start of a forked node's command line. The fork server runs no program of that name."""
+    return ["kraft-node"]
+
+
 class LocalCluster:
     """Runs a plan's processes. An async context manager that always stops them on exit.
 
@@ -223,7 +228,8 @@ class LocalCluster:
         variables: Mapping[str, str] = {},
     ) -> None:
         if forks is not None:
-            program, spawn = lambda _: ["kraft-node"], forks.spawn
+            program = _forked_program
+            spawn = forks.spawn
         self.plan = plan
         self.settings = settings or {}
         self.secret = secret or secrets.token_hex(32)

@@ -84,7 +84,8 @@ class Events:
         `failure` is the exception of a bug, which adds its traceback, or the `reason` of an expected failure.
         """
         if isinstance(failure, str):
-            values, failure = {**values, "reason": failure}, None
+            values = {**values, "reason": failure}
+            failure = None
         self._log(logging.ERROR, event, values, failure)
 
     def _log(

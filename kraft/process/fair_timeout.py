@@ -33,7 +33,8 @@ async def fair_timeout(seconds: float | None, pids: ProcessIds) -> AsyncIterator
     """Like `asyncio.timeout`, for a block that waits for the processes `pids`."""
 
     async def expire(left: float, timeout: asyncio.Timeout) -> None:
-        interval, before = min(left, CHECK_INTERVAL), activities(pids())
+        interval = min(left, CHECK_INTERVAL)
+        before = activities(pids())
         while left > 0:
             await asyncio.sleep(interval)  # if this process wakes late, the others were not seen meanwhile
             after = activities(pids())

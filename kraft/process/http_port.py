@@ -153,7 +153,8 @@ class _Connection(web.RequestHandler):
         )
         self._strangers = strangers
         self._lines = 0
-        self._is_dropped = self._has_head = False
+        self._is_dropped = False
+        self._has_head = False
         self._parked = bytearray()
         """A body beyond MAX_LINES, which waits unparsed for the admission of its request."""
 
@@ -169,7 +170,8 @@ class _Connection(web.RequestHandler):
         self._socket = LOST_TRANSPORT
 
     def data_received(self, data: bytes) -> None:
-        admission, size = self._strangers.admitted.get(self), self._strangers.unanswered.get(self)
+        admission = self._strangers.admitted.get(self)
+        size = self._strangers.unanswered.get(self)
         # aiohttp passes no data to resume its paused parser.
         if data and size is not None and (admission is None or admission.body.is_eof()):
             self._strangers.set(self, size + len(data))
@@ -202,7 +204,8 @@ class _Connection(web.RequestHandler):
             self._strangers.admitted[self] = admission
             self._strangers.set(self, 0)
         if self._parked and not self._is_dropped:
-            parked, self._parked = self._parked, bytearray()
+            parked = self._parked
+            self._parked = bytearray()
             self._silence.cancel()
             self._socket.resume_reading()
             self.data_received(bytes(parked))
@@ -226,7 +229,8 @@ class _Connection(web.RequestHandler):
 
     def answered(self) -> None:
         if self in self._strangers.unanswered and not self._parked:
-            self._lines, self._has_head = 0, False
+            self._lines = 0
+            self._has_head = False
             self._strangers.set(self, 0)
 
     def leave_strangers(self) -> None:

@@ -56,7 +56,8 @@ def public_origin(request: web.BaseRequest) -> str:
         standard = request.forwarded[0].get(name) if request.forwarded else None
         return (standard or request.headers.get(f"X-Forwarded-{name}", "")).partition(",")[0].strip().lower()
 
-    scheme, host = forwarded("proto"), forwarded("host")
+    scheme = forwarded("proto")
+    host = forwarded("host")
     lacks_only_port = request.host.lower().startswith(f"{host}:")
     if lacks_only_port or not _HOST.fullmatch(host):
         host = quote(request.host, safe=":[]", errors="replace")

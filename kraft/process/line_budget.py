@@ -40,5 +40,6 @@ class LineBudget:
         self._by_address[address] += 1
         if subject is not None:
             self._written.add(subject)
-        omitted, self._omitted = self._omitted, 0
+        omitted = self._omitted
+        self._omitted = 0
         return {"omitted": omitted} if omitted else {}

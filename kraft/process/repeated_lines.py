@@ -42,6 +42,8 @@ class RepeatedLines:
         if repeats.written >= FIRST_LINES and now - repeats.written_at < PERIOD:
             repeats.omitted += 1
             return None
-        omitted, repeats.omitted = repeats.omitted, 0
-        repeats.written, repeats.written_at = repeats.written + 1, now
+        omitted = repeats.omitted
+        repeats.omitted = 0
+        repeats.written = repeats.written + 1
+        repeats.written_at = now
         return omitted

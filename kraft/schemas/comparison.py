@@ -90,7 +90,8 @@ class Comparison(ABC):
             step = advance(steps, answer)
             if isinstance(step, Done):
                 stack.pop()
-                answer = finished[key] = unfinished.pop(key)
+                answer = unfinished.pop(key)
+                finished[key] = answer
                 if not answer.refusals:
                     passes.append(key)
                 elif key in assumed:  # the passes inside this pair may rest on the wrong assumption

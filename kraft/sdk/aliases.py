@@ -30,7 +30,8 @@ class StoredNames:
         self._fields: dict[type, dict[str, tuple[str, str]]] = {}
         """The attribute and the stored key for each key that pydantic writes."""
         for model in models_in(schema):
-            self._fields[model] = fields = {}
+            fields: dict[str, tuple[str, str]] = {}
+            self._fields[model] = fields
             for name, field in model.model_fields.items():
                 written = (by_alias and field.serialization_alias) or name
                 fields[written] = name, asked_name(model, name) or stored_name(model, name, written)
@@ -81,7 +82,8 @@ class ReadableNames:
         if isinstance(plain, list):
             kinds = arguments if len(arguments) == len(plain) else (arguments or [Any])[:1] * len(plain)
             return list(map(self.translated, kinds, plain, strict=False))
-        types, of_values = self._field_types(member), arguments[-1] if arguments else Any
+        types = self._field_types(member)
+        of_values = arguments[-1] if arguments else Any
         pairs = self._with_readable_keys(member, plain).items()
         return {key: self.translated(types.get(key, of_values), part) for key, part in pairs}
 
@@ -100,7 +102,8 @@ class ReadableNames:
             return max(
                 self._fit(each, plain) for each in union_members(member.model_fields["root"].annotation)
             )
-        origin, types = get_origin(member), self._field_types(member)
+        origin = get_origin(member)
+        types = self._field_types(member)
         is_object = bool(types) or (isinstance(origin, type) and issubclass(origin, Mapping))
         if isinstance(plain, list):
             return isinstance(origin, type) and not is_object, True, 0

@@ -16,7 +16,9 @@ from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import SettingsError
 from kraft.client.retries import Backoff
 
-TOPIC, BROKER, GROUP = 2, 4, 32
+TOPIC = 2
+BROKER = 4
+GROUP = 32
 """The kinds of resources."""
 SILENT_BROKER = 3.0
 """Seconds to wait for one broker's view of a configuration."""

@@ -28,14 +28,16 @@ _TRUSTED_IDLE = 1.0
 
 
 class _LastCall(threading.local):
-    began_at = ended_at = -math.inf
+    began_at = -math.inf
+    ended_at = -math.inf
 
 
 class _LastError:
     at = -math.inf
 
 
-_last_call, _last_error = _LastCall(), _LastError()
+_last_call = _LastCall()
+_last_error = _LastError()
 
 
 def _uses_orm() -> bool:
@@ -74,7 +76,8 @@ def _close_failed() -> None:
 def usable_connections() -> Iterator[None]:
     """Surround a call of the application's function, on the thread that makes the call."""
     now = time.monotonic()
-    follows_error, was_idle = _last_error.at >= _last_call.began_at, now > _last_call.ended_at + _TRUSTED_IDLE
+    follows_error = _last_error.at >= _last_call.began_at
+    was_idle = now > _last_call.ended_at + _TRUSTED_IDLE
     _last_call.began_at = now
     if follows_error or was_idle:
         for connection in _open_connections():

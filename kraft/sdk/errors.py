@@ -52,7 +52,9 @@ class DeserializationError(ClientError, ValueError):
         self, message: str, topic: str | None = None, partition: int | None = None, offset: int | None = None
     ) -> None:
         super().__init__(message)
-        self.topic, self.partition, self.offset = topic, partition, offset
+        self.topic = topic
+        self.partition = partition
+        self.offset = offset
 
 
 class RecordTooLargeError(ClientError):

@@ -103,7 +103,8 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
     """Ask a broker for metadata within `timeout`, and describe the client."""
     if not (limit := seconds("timeout", timeout)):
         raise UsageError("The timeout of health() is invalid. Pass a positive number of seconds.")
-    cluster, problems = runtime.cluster, []
+    cluster = runtime.cluster
+    problems = []
     try:
         async with asyncio.timeout(limit):
             runtime.check()
@@ -149,20 +150,26 @@ def _reader(feed: OpenReader) -> tuple[ReaderHealth, str | None]:
     from kraft.client.consuming.membership import Fenced, Member
     from kraft.client.group_consumer import GroupConsumer
 
-    consumer, poll_interval = feed.consumer, feed.settings.get("max_poll_interval_ms", 300_000) / 1000
+    consumer = feed.consumer
+    poll_interval = feed.settings.get("max_poll_interval_ms", 300_000) / 1000
     state: ReaderState = "reading"
-    group = problem = None
+    group = None
+    problem = None
     if isinstance(consumer, GroupConsumer):
-        group, membership = consumer.options.group_id, consumer.membership
+        group = consumer.options.group_id
+        membership = consumer.membership
         if isinstance(membership.standing, Fenced) and not consumer.may_change_protocol:
-            state, problem = "failed", f"group {group} has refused its reader: {membership.standing.error}"
+            state = "failed"
+            problem = f"group {group} has refused its reader: {membership.standing.error}"
         elif consumer.has_joined and membership.is_overdue:
             state = "stalled"
             problem = f"the reader of group {group} has not asked for records within max_poll_interval_ms"
         elif consumer.topics.names and not (consumer.has_joined and isinstance(membership.standing, Member)):
             state = "joining"
     elif asyncio.get_running_loop().time() - consumer.polled_at > poll_interval:
-        state, topics = "stalled", ", ".join(consumer.topics.names)
+        state = "stalled"
+        topics = ", ".join(consumer.topics.names)
         problem = f"the reader of {topics} has not asked for records within max_poll_interval_ms"
-    partitions, lag = len(consumer.fetcher.partitions), consumer.fetcher.lag(feed.progress())
+    partitions = len(consumer.fetcher.partitions)
+    lag = consumer.fetcher.lag(feed.progress())
     return ReaderHealth(consumer.topics.names, group, state, partitions, lag), problem

@@ -150,7 +150,8 @@ def _pydantic_functions(kind: Any, *, stores_computed: bool) -> JsonFunctions:
 
 
 def _msgspec_functions(kind: Any) -> JsonFunctions:
-    decode, check = msgspec.json.Decoder(kind).decode, RoundTrip(stores_all=True).check
+    decode = msgspec.json.Decoder(kind).decode
+    check = RoundTrip(stores_all=True).check
 
     def encode(value: object) -> bytes:
         try:

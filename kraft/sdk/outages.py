@@ -42,7 +42,8 @@ class OutageLog:
     def succeeded(self) -> None:
         """Note a successful attempt."""
         with self._lock:
-            had_failed, self._warned_at = self._warned_at is not None, None
+            had_failed = self._warned_at is not None
+            self._warned_at = None
         if had_failed:
             self._logger.info("%s", self._recovery)
 

@@ -78,7 +78,8 @@ def computed_fields(model: Any) -> list[inspect.Field]:
     """The computed fields of a pydantic model. They are optional, since older records lack them."""
     fields = []
     for name, field in model.model_computed_fields.items():
-        kind, wrapped = field.return_type, field.wrapped_property
+        kind = field.return_type
+        wrapped = field.wrapped_property
         if type(kind).__name__ == "PydanticUndefinedType":  # the function's annotation has the type
             kind = get_type_hints(wrapped.fget if isinstance(wrapped, property) else wrapped.func)["return"]
         optional = inspect.UnionType((inspect.NoneType(), _described(kind)))
@@ -99,7 +100,8 @@ def _described(kind: object) -> inspect.Type:
 
 def read_names(model: Any, name: str) -> list[str]:
     """The keys under which a pydantic model looks for a field. An `AliasPath` is no key."""
-    alias, config = model.model_fields[name].validation_alias, model.model_config
+    alias = model.model_fields[name].validation_alias
+    config = model.model_config
     if alias is None or config.get("validate_by_alias") is False:
         return [name]
     aliases = [each for each in getattr(alias, "choices", [alias]) if isinstance(each, str)]
@@ -119,7 +121,8 @@ def unreadable_names(model: Any) -> dict[str, str]:
     """For each `asked_name` that the model cannot read, the key that it reads. 0.20.0 stored that key."""
     names = {}
     for name in model.model_fields:
-        asked, readable = asked_name(model, name), read_names(model, name)
+        asked = asked_name(model, name)
+        readable = read_names(model, name)
         if asked is not None and readable and asked not in readable:
             names[asked] = readable[0]
     return names

@@ -106,7 +106,9 @@ class RoundTrip(NamedTuple):
                 raise ValueError(f"The key would not be stored - at `{path}.{key}`")
 
     def _check_fields(self, sent: Any, arrived: Any, path: str) -> None:
-        twins, kind, other = parts_of(arrived), type(sent), type(arrived)
+        twins = parts_of(arrived)
+        kind = type(sent)
+        other = type(arrived)
         is_strict = _is_record(sent) and _is_record(arrived) and not self.stores_all
         is_strict = is_strict and not getattr(other, "model_config", {}).get("polymorphic_serialization")
         for name, part in parts_of(sent).items():

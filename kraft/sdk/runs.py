@@ -18,7 +18,8 @@ async def in_runs[V](values: Iterable[V] | AsyncIterable[V]) -> AsyncGenerator[I
         yield values
         return
     arrived: list[V] = []
-    has_news, has_room = asyncio.Event(), asyncio.Event()
+    has_news = asyncio.Event()
+    has_room = asyncio.Event()
 
     async def collect() -> None:
         async for value in values:
@@ -34,7 +35,8 @@ async def in_runs[V](values: Iterable[V] | AsyncIterable[V]) -> AsyncGenerator[I
         while arrived or not task.done():
             await has_news.wait()
             has_news.clear()
-            run, arrived = arrived, []
+            run = arrived
+            arrived = []
             has_room.set()
             yield run
         task.result()

@@ -105,7 +105,8 @@ class ClientRuntime:
                 if self._newest[0]._is_spent:
                     successor = ClientRuntime(self._newest[0].settings, lazy=True)
                     successor._succeed(self._newest[0])
-                    successor._newest, self._newest[0] = self._newest, successor
+                    successor._newest = self._newest
+                    self._newest[0] = successor
         return self._newest[0]
 
     def redirect(self, settings: ClientSettings) -> None:
@@ -115,7 +116,8 @@ class ClientRuntime:
         with RENEWING:
             if not self._newest[0].is_open:  # a reader that was made earlier must not reach the old cluster
                 self._newest[0]._closed = True
-            successor._newest, self._newest[0] = self._newest, successor
+            successor._newest = self._newest
+            self._newest[0] = successor
 
     @property
     def is_open(self) -> bool:
@@ -156,7 +158,8 @@ class ClientRuntime:
 
     def _enter_new_cluster(self) -> None:
         self.cluster_generation = next(_GENERATIONS)
-        outdated_topics, self.topics_with_schema_ids = self.topics_with_schema_ids, set()
+        outdated_topics = self.topics_with_schema_ids
+        self.topics_with_schema_ids = set()
         if "sender" in vars(self):
             self.sender.enter_new_cluster(outdated_topics)
 
@@ -244,7 +247,8 @@ class ClientRuntime:
             self._bind()
 
     def _bind(self) -> None:
-        self._loop, self._thread = asyncio.get_running_loop(), get_ident()
+        self._loop = asyncio.get_running_loop()
+        self._thread = get_ident()
         _OWNED.add(self)
         if self.telemetry is not None:
             self.telemetry.open()
@@ -281,12 +285,14 @@ class ClientRuntime:
                 if self._early_closers:
                     await asyncio.gather(*(closer() for closer in self._early_closers))
             finally:
-                closers, self._closers = self._closers, []
+                closers = self._closers
+                self._closers = []
                 for closer in closers:
                     steps.push_async_callback(closer)
 
     async def _close_sender(self, *, failing: bool) -> None:
-        self._closed, self._thread = True, None
+        self._closed = True
+        self._thread = None
         if self._guard is not None:
             await self._guard.aclose()
         if "sender" in vars(self):
@@ -313,7 +319,8 @@ def _disown_after_fork() -> None:
         if runtime._thread is not None:  # else a killed worker's tasks stay locked while this child lives
             for descriptor in runtime.cluster.descriptors():
                 disconnect_inherited(descriptor)
-        runtime.is_forked, runtime._thread = True, None
+        runtime.is_forked = True
+        runtime._thread = None
 
 
 at_fork(before=RENEWING.acquire, after_in_parent=RENEWING.release, after_in_child=_disown_after_fork)

@@ -85,7 +85,8 @@ type ValueType[T] = type[T] | Serializer[T]
 def _of_type[T](
     kind: object, serializer: Serializer[T], form: Literal["json", "plain"] = "plain"
 ) -> Serializer[T]:
-    serializer.value_type, serializer.stored_form = kind, form
+    serializer.value_type = kind
+    serializer.stored_form = form
     return serializer
 
 
@@ -96,7 +97,8 @@ class _Nullable(Serializer[Any]):
         # The preparation may replace the inner serializer's functions.
         super().__init__(lambda value: inner.encode(value), lambda data: inner.decode(data))  # noqa: PLW0108
         self._inner = inner
-        self.value_type, self.stored_form = inner.value_type, inner.stored_form
+        self.value_type = inner.value_type
+        self.stored_form = inner.stored_form
         self._reads_id_header = inner._reads_id_header
 
     def _for_client(self, runtime: ClientRuntime) -> Serializer[Any]:

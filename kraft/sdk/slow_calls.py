@@ -28,7 +28,8 @@ class SlowCalls:
 
     def add(self, call: object, subject: object) -> None:
         """Note a slow call for a record, batch or task. Only the oldest slow call is reported."""
-        text = self._texts[call] = f"{self._handler} has not finished {subject!r} after {self.patience:g} s"
+        text = f"{self._handler} has not finished {subject!r} after {self.patience:g} s"
+        self._texts[call] = text
         if len(self._texts) == 1:
             self._warnings[self] = text
             if self._has_timeout:

@@ -24,7 +24,8 @@ class TableModels:
         """Give the rows in a decoded value their declared types; raises pydantic's ValidationError."""
         if self._models:
             for row in self._rows(value):
-                model, fields = type(row), vars(row)
+                model = type(row)
+                fields = vars(row)
                 given = {
                     stored_name(model, name, name): fields[name]
                     for name in model.model_fields

@@ -16,7 +16,8 @@ from kraft.sdk.typed_topic import TypedTopic
 @asynccontextmanager
 async def time_limit[K, V](topic: TypedTopic[K, V], timeout: Duration) -> AsyncIterator[None]:
     """Look up the topic and its schemas, then run the block that sends. Both share `timeout`."""
-    limit, may_be_queued = seconds("timeout", timeout), False
+    limit = seconds("timeout", timeout)
+    may_be_queued = False
     try:
         async with asyncio.timeout(limit) as wait:
             await topic.prepare_encoding()

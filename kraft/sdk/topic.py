@@ -186,7 +186,8 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         values before it are stored.
         """
         await self.prepare_encoding()
-        sender, count = self.runtime.sender, 0
+        sender = self.runtime.sender
+        count = 0
         pending: Pending = deque()
         try:
             async with aclosing(in_runs(values)) as runs:

@@ -86,7 +86,8 @@ class TopicLookup:
         raise ClientClosedError(CLOSED)
 
     async def _look_up(self, topic: str, create: bool) -> int:
-        now, backoff = asyncio.get_running_loop().time, Backoff(self._cluster.options.retry)
+        now = asyncio.get_running_loop().time
+        backoff = Backoff(self._cluster.options.retry)
         deadline = now() + self._max_block
         # The first request creates nothing. So the client knows that the topic was missing, and can say so.
         asks_to_create = False

@@ -129,7 +129,8 @@ class TypedTopic[K, V]:
             raise UsageError("The key of send_many is a function of the value: key=lambda order: order.id.")
         encoded_headers = None if headers is None else self._encode_headers(headers)
         partition = checked_partition(partition)
-        remaining, wanted = iter(values), _FIRST_CHUNK_RECORDS
+        remaining = iter(values)
+        wanted = _FIRST_CHUNK_RECORDS
         while True:
             encoded: list[bytes | None] = []
             keys: list[bytes | None] = []

@@ -9,7 +9,8 @@ class Backoff:
     __slots__ = ("_first", "_longest", "_next")
 
     def __init__(self, first: float, longest: float) -> None:
-        self._next = self._first = min(first, longest)
+        self._next = min(first, longest)
+        self._first = self._next
         self._longest = longest
 
     @property

@@ -106,7 +106,8 @@ def claim_directories(
     """
     _check_not_barred(storage, config)
     check_stays_secure(config)
-    spare, failures = spare_directories(config), dict(unlocked or {})
+    spare = spare_directories(config)
+    failures = dict(unlocked or {})
     found: dict[str, MetaProperties | None] = {}
     for directory in directories_of(config):
         if directory not in failures:

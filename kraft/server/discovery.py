@@ -49,7 +49,8 @@ async def first_voters(config: NodeConfig, storage: Storage, make_peer: MakePeer
 
 
 async def _choose_voters(config: NodeConfig, make_peer: MakePeer, *, is_new: bool) -> dict[int, Address]:
-    voters, others = dict(config.cluster.voters), _other_servers(config)
+    voters = dict(config.cluster.voters)
+    others = _other_servers(config)
     if not voters and len(config.cluster.bootstrap_servers) == 1:
         is_own = await advertised_problem(others[0], config.network.node_listener) is None
         return {config.node_id: config.network.advertised_node_listener} if is_own else {}
@@ -159,7 +160,8 @@ async def report_other_quorums(
         while unknown:
             await asyncio.sleep(ASK_INTERVAL)
             for peer in tuple(unknown):
-                found, origin = await known_quorum(peer), own().origin
+                found = await known_quorum(peer)
+                origin = own().origin
                 if found is None or found.origin is None or origin is None:
                     continue
                 unknown.remove(peer)

@@ -173,7 +173,8 @@ class Node:
     def _announce(self) -> None:
         """Report readiness once, when this process and every further process have started."""
         if self._unannounced is not None and (self._further is None or self._further.have_started):
-            addresses, self._unannounced = self._unannounced, None
+            addresses = self._unannounced
+            self._unannounced = None
             self._on_ready(addresses)
 
     def _fail(self, failure: BaseException) -> None:
@@ -383,8 +384,10 @@ class Node:
         *,
         is_between_brokers: bool = False,
     ) -> Peer:
-        config, network = self._config, self._config.network
-        secret, security = config.cluster.secret.reveal(), self._security
+        config = self._config
+        network = self._config.network
+        secret = config.cluster.secret.reveal()
+        security = self._security
         if self._gate is not None:
             own = (local_address(network.node_listener), network.advertised_node_listener)
             is_own = node_id == config.node_id and address in own
@@ -479,7 +482,8 @@ class Node:
         authenticator: Authenticator,
     ) -> _Starts:
         """Add the HTTP routes, and the admission of Kafka clients on the same port."""
-        config, cluster_id = self._config, self._identity.cluster_id
+        config = self._config
+        cluster_id = self._identity.cluster_id
         image = partial(_newest_image, member, broker)
         if broker is None:
             control = AccessControl(config.settings.__getitem__, image, self._clock.monotonic)
@@ -516,7 +520,8 @@ class Node:
         from kraft.server.security.http_callers import HttpCallers
         from kraft.server.security.http_logins import KnownMetadata
 
-        control, image = broker.context.rights.control, partial(_newest_image, None, broker)
+        control = broker.context.rights.control
+        image = partial(_newest_image, None, broker)
         metadata = KnownMetadata(image, partial(self._has_current_metadata, None, broker))
         return HttpCallers(
             self._config, authenticator, control, metadata, self._tls, self._clock, lambda: broker.has_started
@@ -530,7 +535,8 @@ class Node:
         return member.has_current_metadata
 
     async def _quorum_member(self) -> QuorumMember:
-        config, network = self._config, self._config.network
+        config = self._config
+        network = self._config.network
         voters = await first_voters(config, self._storage, self._peer)
         (directory_id,) = self._identity.uuids([config.metadata_dir])
         host, port = network.advertised_node_listener

@@ -96,7 +96,8 @@ class Readiness:
         served = self._broker is None or self._broker.serving
         had_applied = self._member is None or not self._member.has_yet_to_apply
         await self._check()
-        own, quorum = self._node_id, self._quorum
+        own = self._node_id
+        quorum = self._quorum
         if self._stopping.is_set():
             return [f"node {own} is stopping"]
         if self._tls.out_of_date():
@@ -155,8 +156,10 @@ class Readiness:
             assert self._member is not None, "a node has a role"
             topics = self._member.service.image.topics
         if topics is not self._counted:
-            missing, partitions = MissingReplicas(), chain.from_iterable(each.partitions for each in topics)
+            missing = MissingReplicas()
+            partitions = chain.from_iterable(each.partitions for each in topics)
             while chunk := list(islice(partitions, DEADLINES_PER_STEP)):
                 missing.count(chunk)
                 await asyncio.sleep(0)
-            self._counted, self._missing = topics, missing
+            self._counted = topics
+            self._missing = missing

@@ -81,7 +81,8 @@ class _Doorbell:
 
     @contextmanager
     def _listening(self) -> Iterator[Any]:
-        rung, watcher = Event(), gevent.get_hub().loop.async_()
+        rung = Event()
+        watcher = gevent.get_hub().loop.async_()
         watcher.start(rung.set)
         with self._lock:
             self._watchers.append(watcher)

@@ -94,8 +94,11 @@ class LoopThread:
     def __init__(self, runtime: ClientRuntime) -> None:
         self.runtime = runtime
         self._threads = _new_threads()
-        self.busy, self._loop, self._workers = self._threads.busy, self._threads.loop, self._threads.workers
-        self._stopping, self._forgotten = asyncio.Event(), asyncio.Event()
+        self.busy = self._threads.busy
+        self._loop = self._threads.loop
+        self._workers = self._threads.workers
+        self._stopping = asyncio.Event()
+        self._forgotten = asyncio.Event()
         self._has_served = asyncio.Event()
         self._calls: set[_Call[Any]] = set()
         inner = copy.copy(self)  # shares all state, and does not keep this object alive

@@ -90,7 +90,8 @@ class SyncQueue[K, V]:
         return start_in_background(self._loop, self._twin._in_background, handling, on_failure)
 
     def __iter__(self) -> Iterator[QueueTask[K, V]]:
-        tasks, observer = _Tasks(self), self._twin._feed.observer
+        tasks = _Tasks(self)
+        observer = self._twin._feed.observer
         return watched(tasks, tasks.__next__, current_thread(), None, observer.loop if observer else None)
 
     def __next__(self) -> QueueTask[K, V]:

@@ -65,7 +65,9 @@ class ClientLoop(asyncio.SelectorEventLoop):
 
     def __init__(self, busy: Lock) -> None:
         selector = unpatched(selectors.__name__, "DefaultSelector")()
-        select, now, next_poll = selector.select, steady_clock(), 0.0
+        select = selector.select
+        now = steady_clock()
+        next_poll = 0.0
 
         def select_unlocked(timeout: float | None = None) -> object:
             nonlocal next_poll

@@ -104,7 +104,8 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
     ) -> int:
         """Send all values, and return their number when all are acknowledged. This is the fastest way."""
         # The calling thread iterates: `values` may block, or belong to the thread, as a database cursor does.
-        (loop, sender), count = self._prepare(), 0
+        (loop, sender) = self._prepare()
+        count = 0
         pending: Pending = deque()
         try:
             for chunk in self.twin.encode_chunks(values, key, headers, partition):
@@ -124,7 +125,8 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
             await self.twin.prepare_encoding()
             return loop.runtime.sender
 
-        self._prepared = prepared = loop, loop.call(prepare)
+        prepared = loop, loop.call(prepare)
+        self._prepared = prepared
         return prepared
 
     def read(self, **options: Unpack[ReadOptions]) -> Reader[K, V]:

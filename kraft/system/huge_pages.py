@@ -50,14 +50,17 @@ def _full_ranges(smaps: str) -> Iterator[tuple[int, int]]:
 
     Collapsing sparser ranges would enlarge the process.
     """
-    start = end = 0
+    start = 0
+    end = 0
     for line in smaps.splitlines():
         name, *values = line.split()
         if name == "Rss:" and int(values[0]) * 1024 >= _MOSTLY * (end - start):
-            first, last = -(-start // HUGE_PAGE) * HUGE_PAGE, end // HUGE_PAGE * HUGE_PAGE
+            first = -(-start // HUGE_PAGE) * HUGE_PAGE
+            last = end // HUGE_PAGE * HUGE_PAGE
             if first < last:
                 yield first, last
         elif not name.endswith(":"):
-            start = end = 0
+            start = 0
+            end = 0
             if values[0] == "rw-p" and values[4:] in ([], ["[heap]"]):
                 start, end = (int(each, 16) for each in name.split("-"))

@@ -67,7 +67,8 @@ else:
     EventLoop = asyncio.SelectorEventLoop
 
     async def _until_readable(descriptor: int) -> None:
-        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        ready = asyncio.Event()
         loop.add_reader(descriptor, ready.set)
         try:
             await ready.wait()

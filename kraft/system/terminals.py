@@ -84,7 +84,8 @@ else:
         """Hide what the person types, except for the end of the line."""
         import termios
 
-        before, silent = termios.tcgetattr(keyboard), termios.tcgetattr(keyboard)
+        before = termios.tcgetattr(keyboard)
+        silent = termios.tcgetattr(keyboard)
         silent[_LOCAL_MODES] = silent[_LOCAL_MODES] & ~termios.ECHO | termios.ECHONL
         termios.tcsetattr(keyboard, termios.TCSANOW, silent)
         try:

@@ -26,7 +26,8 @@ class _Selector(selectors.SelectSelector):
     def _select(
         self, readers: Collection[int], writers: Collection[int], _: object, timeout: float | None = None
     ) -> tuple[list[int], list[int], list[int]]:
-        reading, writing = list(readers), list(writers)
+        reading = list(readers)
+        writing = list(writers)
         starts = range(0, max(len(reading), len(writing)), _MOST_SOCKETS)
         longest = SIGNAL_DELAY if len(starts) == 1 else _POLL_SECONDS
         wait = longest if timeout is None else min(timeout, longest)

@@ -240,7 +240,9 @@ def describe_exit(status: int) -> str:
 def split_command(line: str) -> list[str]:
     """A backslash belongs to a path, and escapes nothing."""
     words = shlex.shlex(line, posix=True)
-    words.whitespace_split, words.commenters, words.escape = True, "", ""
+    words.whitespace_split = True
+    words.commenters = ""
+    words.escape = ""
     return list(words)
 
 

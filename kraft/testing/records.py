@@ -39,7 +39,8 @@ def record[V, K](
     if not isinstance(offset, int) or offset < 0:
         raise UsageError(f"offset={offset!r} is wrong. Pass an int of at least 0.")
     source: DecodedTopic[K, V] = DecodedTopic()
-    source.keys[offset], source.values[offset] = key, value
+    source.keys[offset] = key
+    source.values[offset] = value
     place = TopicPartition(checked_name(topic), checked_partition(partition) or 0)
     pairs = tuple(encode_headers(headers or ()))
     return Record(

@@ -34,7 +34,8 @@ _COMPRESSED_AT_ONCE = 32 * 1024
 
 def _rebuilt(header: BatchHeader, kept: RecordFilter, horizon_ms: int | None = None) -> LogSteps[bytes]:
     """The batch with only the kept records. A delete horizon takes the place of its base timestamp."""
-    section, kind = kept.section, header.compression
+    section = kept.section
+    kind = header.compression
     if horizon_ms is not None:
         section = bytearray()
         shift = partial(shift_timestamps, header.base_timestamp - horizon_ms, section)
@@ -111,7 +112,8 @@ class BatchCleaner:
 
     def take_purged(self) -> int:
         """The end of the last batch that lost a tombstone or marker since the previous call; 0 if none."""
-        purged_to, self._purged_to = self._purged_to, 0
+        purged_to = self._purged_to
+        self._purged_to = 0
         return purged_to
 
     def clean(self, header: BatchHeader, data: bytes, keep_reason: KeepReason) -> LogSteps[CleanedBatch]:

@@ -48,7 +48,8 @@ def find_cleanable(
 
     The active segment and segments that reach past `up_to` are excluded. Raises StorageError, KafkaError.
     """
-    clean = dirty = 0
+    clean = 0
+    dirty = 0
     overdue = False
     end = segments[0].base_offset
     for segment in segments[:-1]:

@@ -25,7 +25,8 @@ class BatchReader:
 
     def __init__(self, segment: Segment, facts: LogFacts, chunk: int, start: int = 0) -> None:
         self._segment = segment
-        self._start, self._reached = start, max(start, segment.base_offset)
+        self._start = start
+        self._reached = max(start, segment.base_offset)
         self._walk = walk(segment, facts, Source.CACHE, start=start, chunk=chunk, locates=False)
 
     @property
@@ -69,8 +70,10 @@ class CleanedSegment:
 
         Raises StorageError, or FileNotFoundError if the log was deleted.
         """
-        storage = self._storage = files.storage
-        directory = self._directory = files.directory
+        storage = files.storage
+        self._storage = storage
+        directory = files.directory
+        self._directory = directory
         self._base_offset = base_offset
         self._chunk = chunk
         self._indexes = Indexes(base_offset, interval)
@@ -115,7 +118,8 @@ class CleanedSegment:
             yield from self._write()
 
     def _write(self) -> LogSteps[None]:
-        data, position = b"".join(self._pending), self.size - self._pending_size
+        data = b"".join(self._pending)
+        position = self.size - self._pending_size
         self._pending.clear()
         self._pending_size = 0
         save_entries = None if self._entries is None else self._entries.saving(0)

@@ -121,7 +121,8 @@ class Compaction:
         A log that copies the whole compacted range has nothing to erase, and must not refuse its readers as
         `is_behind`. The lowest value counts, since the first records may have left before a later cleaning.
         """
-        content, copied = self._content, self.copied
+        content = self._content
+        copied = self.copied
         if not content.segments.size:
             copied = _CopiedCleaning(cleaned_to, content.truncations)
         elif copied is not None:
@@ -130,7 +131,8 @@ class Compaction:
 
     def adopt_cleaning(self) -> bool:
         """Raise `cleaned_to` if the copy of the compacted range is complete. Returns whether it has."""
-        content, copied = self._content, self.copied
+        content = self._content
+        copied = self.copied
         if copied is None or content.end_offset < copied.end:
             return False
         self.copied = None
@@ -164,7 +166,8 @@ class Compaction:
     @property
     def is_behind(self) -> bool:
         """Whether the cleaning of `catch_up_to` is still to do. A log that has offloaded is never cleaned."""
-        content, missed = self._content, self._missed
+        content = self._content
+        missed = self._missed
         if missed.end <= max(content.cleaned_to, content.local_start):
             return False
         has_records = missed.end <= content.end_offset
@@ -178,7 +181,8 @@ class Compaction:
         remove its key's values. A log that is busy, or has no room, is left for the next call.
         A log that `is_behind` rolls if the missed cleaning reaches into its active segment.
         """
-        content, lag_ms = self._content, self._content.config.max_compaction_lag_ms
+        content = self._content
+        lag_ms = self._content.config.max_compaction_lag_ms
         must_catch_up = self.is_behind and content.segments.active.base_offset < self._missed.end
         if lag_ms >= now_ms and not must_catch_up:  # no limit
             return
@@ -194,7 +198,8 @@ class Compaction:
         """
         if self.is_behind:
             return self._missed.known_since_ms < time_ms
-        content, allowed_ms = self._content, 2 * self._content.config.max_compaction_lag_ms
+        content = self._content
+        allowed_ms = 2 * self._content.config.max_compaction_lag_ms
         if allowed_ms >= time_ms or not content.config.compacts:
             return False
         first_dirty = content.segments.all[content.segments.holding(content.cleaned_to)]
@@ -211,7 +216,8 @@ class Compaction:
             first = content.local_start
         if content.producers.incomplete:
             stable_offset = min(stable_offset, first)
-        segments, config = content.segments, content.config
+        segments = content.segments
+        config = content.config
         if self.is_behind:
             last = segments.all[segments.holding(self._missed.end - 1)]
             stable_offset = min(stable_offset, last.next_offset)
@@ -253,7 +259,8 @@ class Compaction:
             )
         keep_from = _NO_LIMIT
         if self.is_behind:
-            keep_from, purge_below = self._missed.end, 0
+            keep_from = self._missed.end
+            purge_below = 0
         cleaning = _Cleaning(content, cleanable, now_ms, chunk, purge_below, keep_from)
         with contextlib.closing(cleaning.steps(memory, secret)) as steps:
             for step in steps:
@@ -348,7 +355,8 @@ class _Cleaning:
 
     def _find_last_batches(self) -> LogSteps[None]:
         """Restore the producer state at the end of the dirty range. Usually a snapshot lies there."""
-        content, end = self._content, self._cleanable.end
+        content = self._content
+        end = self._cleanable.end
         while True:
             start, states = yield from content.segments.files.loads.in_steps(
                 lambda: load_producers(content.snapshots, content.segments.all, end)
@@ -370,9 +378,11 @@ class _Cleaning:
         A batch may turn out to be malformed after its first keys are in the map. Consumers cannot read that
         batch, so its records must not replace older records. The collection then starts again without it.
         """
-        start, stop = self._cleanable.first_offset, min(self._cleanable.end, self._keep_from)
+        start = self._cleanable.first_offset
+        stop = min(self._cleanable.end, self._keep_from)
         while True:
-            keys, known = KeyMap(memory, start, stop, secret), len(self._malformed)
+            keys = KeyMap(memory, start, stop, secret)
+            known = len(self._malformed)
             while keys.allocate():
                 yield None
             yield from self._collect(keys)
@@ -381,7 +391,8 @@ class _Cleaning:
             yield from _free(keys)
 
     def _collect(self, keys: KeyMap) -> LogSteps[None]:
-        first, end = self._cleanable.first_offset, self._cleanable.end
+        first = self._cleanable.first_offset
+        end = self._cleanable.end
         transactions = self._transactions(first)
         for segment in tuple(self._content.segments.all):
             if segment.next_offset <= first or segment.base_offset >= end:

@@ -87,13 +87,15 @@ def _end_of(storage: Storage, directory: str, base_offset: int) -> int:
     end of a batch counts only if the next batch or a segment confirms it. Compaction always keeps a segment's
     last batch, so an intact swap segment ends where the next segment begins.
     """
-    confirmed = end = base_offset
+    confirmed = base_offset
+    end = base_offset
     with (
         contextlib.closing(storage.open(path_of(directory, base_offset, LOG) + SWAP)) as file,
         contextlib.suppress(KafkaError),  # corrupt: keep the original segments instead
     ):
         for _, header in in_order(scan_headers(file, 0, file.size()), base_offset):
-            confirmed, end = end, header.next_offset
+            confirmed = end
+            end = header.next_offset
         if storage.exists(path_of(directory, end, LOG)):
             return end
     return confirmed

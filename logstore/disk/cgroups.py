@@ -53,7 +53,8 @@ def _groups(controller: str, root: str) -> Iterator[tuple[str, bool]]:
     """The folders of the process's group and of its ancestors, and whether each is of version 1."""
     for controllers, path in re.findall(r"(?m)^\d+:([^:]*):(.*)$", system_text(f"{root}/proc/self/cgroup")):
         if not controllers or controller in controllers.split(","):
-            top, parts = controller if controllers else "", path.rstrip("/").split("/")
+            top = controller if controllers else ""
+            parts = path.rstrip("/").split("/")
             for depth in range(1, len(parts) + 1):
                 yield f"{root}/sys/fs/cgroup/{top}{'/'.join(parts[:depth])}", bool(controllers)
 

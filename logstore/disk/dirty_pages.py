@@ -28,7 +28,8 @@ class DirtyPages(NamedTuple):
 
 def measure_dirty_pages(root: str = "") -> list[DirtyPages]:
     """The dirty pages of the machine, and of each cgroup that limits this process. Empty if unknown."""
-    machine, page = system_text(f"{root}/proc/vmstat"), mmap.PAGESIZE
+    machine = system_text(f"{root}/proc/vmstat")
+    page = mmap.PAGESIZE
     throttle = page * _sum(machine, "nr_dirty_threshold|nr_dirty_background_threshold") // 2
     memory = page * _sum(machine, "nr_free_pages|nr_inactive_file|nr_active_file")
     if not throttle or not memory:
@@ -43,9 +44,11 @@ def _cgroups(root: str) -> Iterator[tuple[int, int]]:
     """The dirty bytes of each cgroup with a limit, and the bytes that its page cache may take."""
     for limit in memory_limits(root):
         if limit.is_version_1:  # it has no throttle, but a write waits when only dirty pages could be evicted
-            dirty, taken = "total_dirty|total_writeback", "total_rss|total_shmem"
+            dirty = "total_dirty|total_writeback"
+            taken = "total_rss|total_shmem"
         else:
-            dirty, taken = "file_dirty|file_writeback", "anon|shmem|kernel"
+            dirty = "file_dirty|file_writeback"
+            taken = "anon|shmem|kernel"
         status = system_text(f"{limit.folder}/memory.stat")
         yield _sum(status, dirty), max(0, limit.size - _sum(status, taken))
 

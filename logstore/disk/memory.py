@@ -241,15 +241,18 @@ class MemoryStorage:
 
     def fail_writes(self, count: int = 1, *, path: str = "") -> None:
         """The next `count` writes and truncations of files whose path contains `path` raise StorageError."""
-        self._failing_writes, self._failing_path = count, path
+        self._failing_writes = count
+        self._failing_path = path
 
     def fail_syncs(self, count: int = 1, *, path: str = "") -> None:
         """Fail the next `count` syncs. The changes that they cover never become durable."""
-        self._failing_syncs, self._failing_path = count, path
+        self._failing_syncs = count
+        self._failing_path = path
 
     def fail_reads(self, count: int = 1, *, path: str = "") -> None:
         """The next `count` reads raise StorageError."""
-        self._failing_reads, self._failing_path = count, path
+        self._failing_reads = count
+        self._failing_path = path
 
     def flip_bit(self, path: str, bit: int) -> None:
         """Simulate bit rot: invert `bit` of the file, counted from its first byte's highest bit."""
@@ -325,7 +328,8 @@ class MemoryStorage:
             if parent not in self._directories:
                 raise FileNotFoundError(path)
             self._inodes += 1
-            inode = self._files[path] = _Inode(self._inodes)
+            inode = _Inode(self._inodes)
+            self._files[path] = inode
             self._directories[parent].add(name)
         return MemoryFile(self, path, inode)
 

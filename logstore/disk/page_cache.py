@@ -102,7 +102,9 @@ class SystemCache(PageCache):
         """See `PageCache`."""
         if size <= 0:
             return True
-        start, end, mapping = position - position % _PAGE, position + size, self._mappings.get(file)
+        start = position - position % _PAGE
+        end = position + size
+        mapping = self._mappings.get(file)
         if mapping is None or start < mapping.start or mapping.end < end:
             mapping = map_range(file.fileno(), start - start % _MAPPED_AT_ONCE, end + -end % _MAPPED_AT_ONCE)
             if mapping is None:
@@ -130,7 +132,8 @@ class SystemCache(PageCache):
 
     def _read_in_pieces(self, file: CachedFile, position: int, size: int) -> memoryview:
         """Read into a reused buffer, and let waiting threads have the core after each piece."""
-        buffer, done = self._take_buffer()[:size], 0
+        buffer = self._take_buffer()[:size]
+        done = 0
         while count := read_into(file.fileno(), buffer[done : done + PIECE], position + done):
             done += count
             yield_core()
@@ -162,7 +165,9 @@ class SystemCache(PageCache):
 
     def _read_directly(self, descriptor: int, position: int, size: int) -> bytes:
         """Read whole pages, as direct I/O demands. An append to the file waits for at most one piece."""
-        buffer, pieces, end = self._take_buffer(), [], position + size
+        buffer = self._take_buffer()
+        pieces = []
+        end = position + size
         start = position - position % _PAGE
         try:
             while start < end:

@@ -235,7 +235,8 @@ class LocalFile:
 
     def close(self) -> None:
         # Forget the descriptor first: another thread may reuse its number during the close.
-        descriptor, self._descriptor = self._descriptor, -1
+        descriptor = self._descriptor
+        self._descriptor = -1
         if descriptor >= 0:
             self._storage.cache.forget(self)
             self._storage.close_descriptor(descriptor)
@@ -276,7 +277,8 @@ class LocalStorage:
             try:
                 return operation()
             except OSError as again:
-                error, size = again, 2 * size
+                error = again
+                size = 2 * size
         raise storage_error(error, path) from error
 
     def close_descriptor(self, descriptor: int) -> None:
@@ -438,7 +440,8 @@ def _is_written_to(device: int, file: File) -> bool:
 
 
 def _write_all(descriptor: int, position: int, data: Buffer) -> None:
-    view, written = memoryview(data), 0
+    view = memoryview(data)
+    written = 0
     while written < len(view):
         written += pwrite(descriptor, view[written:], position + written)
 

@@ -244,7 +244,8 @@ class ProducerStates:
         producer_id = header.producer_id
         state = self._states.get(producer_id)
         if state is None:
-            state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
+            state = ProducerState(producer_id, header.producer_epoch)
+            self._states[producer_id] = state
         elif state.epoch != header.producer_epoch:
             state.enter_epoch(header.producer_epoch)
         delta = header.last_offset_delta
@@ -270,12 +271,14 @@ class ProducerStates:
         self._changed.add(producer_id)
         state = self._states.get(producer_id)
         if state is None:
-            state = self._states[producer_id] = ProducerState(producer_id, header.producer_epoch)
+            state = ProducerState(producer_id, header.producer_epoch)
+            self._states[producer_id] = state
         start = state.transaction_start
         state.enter_epoch(header.producer_epoch)
         state.coordinator_epoch = control.coordinator_epoch
         state.marker_offset = offset
-        state.last_timestamp = state.active_ms = header.max_timestamp
+        state.last_timestamp = header.max_timestamp
+        state.active_ms = state.last_timestamp
         state.transaction_start = None
         if start is None:
             return None
@@ -294,7 +297,8 @@ class ProducerStates:
         state = self._states.get(header.producer_id)
         if state is None or state.last_timestamp is None:
             return
-        timestamp = state.active_ms = state.last_timestamp
+        timestamp = state.last_timestamp
+        state.active_ms = timestamp
         self._spared.pop(state.producer_id, None)
         is_doubtful = timestamp < expiry.spared_date_ms or expiry.is_far_ahead(timestamp)
         if not is_doubtful:
@@ -311,7 +315,8 @@ class ProducerStates:
         If that expires the producer, it goes at once. A new replica would otherwise collect all producers
         that the log has ever had.
         """
-        spared_offset, state = self._spared.pop(producer_id), self._states[producer_id]
+        spared_offset = self._spared.pop(producer_id)
+        state = self._states[producer_id]
         has_written_since = state.last_offset != spared_offset
         timestamp = state.last_timestamp
         if has_written_since or timestamp is None or state.transaction_start is not None:
@@ -351,8 +356,11 @@ class ProducerStates:
 
     def forget_all(self) -> None:
         """Forget all producers, and their open transactions."""
-        self._states, self._open, self._spared = {}, {}, {}
-        self._changed, self._dates = set(), Timers()
+        self._states = {}
+        self._open = {}
+        self._spared = {}
+        self._changed = set()
+        self._dates = Timers()
 
     def close_transactions_before(self, end: int) -> bool:
         """Close the open transactions that have no batch from `end` on; return whether there were any."""
@@ -404,9 +412,11 @@ class ProducerStates:
         A producer without a date, or with a date in the far future, counts from the first call that finds it.
         The call looks only at the producers that have written since the last call, and at those that expire.
         """
-        now_ms, expiration_ms = expiry.now_ms, expiry.expiration_ms
+        now_ms = expiry.now_ms
+        expiration_ms = expiry.expiration_ms
         self.verifications.expire(now_ms, expiration_ms)
-        changed, self._changed = self._changed, set()
+        changed = self._changed
+        self._changed = set()
         for producer_id in changed:
             state = self._states[producer_id]
             if state.active_ms < 0 or expiry.is_far_ahead(state.active_ms):

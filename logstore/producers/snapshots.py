@@ -141,7 +141,8 @@ class SnapshotFiles:
 
     def saving(self, offset: int, states: ProducerStates) -> Callable[[], str]:
         """As `save`, as work for a thread. `load` never meets the unfinished file."""
-        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), _encode_complete(states)
+        path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
+        data = _encode_complete(states)
         return partial(self._replace, path, data)
 
     def saving_extra(self, offset: int, states: ProducerStates, bases: list[int]) -> Callable[[], None]:
@@ -173,7 +174,8 @@ class SnapshotFiles:
 
     def save_head(self, offset: int, states: ProducerStates) -> str:
         """Write the second copy of the state at `offset`, and return its path. Raises StorageError."""
-        path, data = path_of(self._directory, offset, HEAD_SNAPSHOT), _encode_complete(states)
+        path = path_of(self._directory, offset, HEAD_SNAPSHOT)
+        data = _encode_complete(states)
         if read_whole(self._storage, path) != data:  # the file may be the only synced copy
             write_whole(self._storage, path, data)
         return path
@@ -193,7 +195,8 @@ class SnapshotFiles:
 
     def stage_empty(self, offset: int) -> LogSteps[Callable[[], None]]:
         """As `rewrite` without producers. The returned call puts the snapshot in place, without a sync."""
-        path, data = path_of(self._directory, offset, PRODUCER_SNAPSHOT), encode_snapshot(())
+        path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
+        data = encode_snapshot(())
         yield from in_thread(partial(write_whole, self._storage, f"{path}.tmp", data, durable=True))
         return partial(self._storage.rename, f"{path}.tmp", path)
 

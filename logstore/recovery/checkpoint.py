@@ -64,8 +64,10 @@ class CheckpointWriter:
 
     def _begin(self, base_offset: int, position: int) -> None:
         self._base_offset = base_offset
-        self._start = self._end = position
-        self._checksum = self._batches = 0
+        self._start = position
+        self._end = position
+        self._checksum = 0
+        self._batches = 0
         self._spans: tuple[Span, ...] = ()
         self._interval = BATCHES_PER_CHECKPOINT
         self.is_due = False
@@ -83,8 +85,10 @@ class CheckpointWriter:
             return
         if self._end - self._start >= LARGE_BATCH and len(self._spans) < MAX_SPANS:
             self._spans += (Span(self._start, self._end, segment.next_offset, self._checksum),)
-        self._start = self._end = self._end + size
-        self._checksum, self.is_due = 0, False
+        self._start = self._end + size
+        self._end = self._start
+        self._checksum = 0
+        self.is_due = False
 
     def saving(
         self, segment: Segment, epochs: EpochCache, producers: ProducerStates
@@ -116,7 +120,8 @@ class CheckpointWriter:
 def _write(checkpoint: RecoveryCheckpoint, storage: Storage, directory: str) -> None:
     """Replace the file, and keep its earlier spans. After a failure, a recovery only takes longer."""
     path = f"{directory}/{RECOVERY_CHECKPOINT}"
-    old, spans = read_checkpoint(storage, directory), checkpoint.spans
+    old = read_checkpoint(storage, directory)
+    spans = checkpoint.spans
     if old is not None and old.base_offset == checkpoint.base_offset:
         spans = (*(span for span in old.spans[:MAX_SPANS] if span.end <= spans[0].start), *spans)
     body = msgspec.msgpack.encode(msgspec.structs.replace(checkpoint, spans=spans))

@@ -122,7 +122,8 @@ class Integrity:
 
     def refresh(self) -> None:
         """Follow a change of the segments or of their damage."""
-        content, segments = self._content, self._content.segments.all
+        content = self._content
+        segments = self._content.segments.all
         self._with_damage = [segment for segment in segments if segment.damage]
         if self.unchecked:
             present = set(segments)
@@ -208,7 +209,8 @@ class Integrity:
 
         Raises KafkaError(CORRUPT_MESSAGE) if the batch of that offset is damaged.
         """
-        valid, segments = EMPTY_SLICE, self._content.segments
+        valid = EMPTY_SLICE
+        segments = self._content.segments
         if found.size:
             number = segments.holding(offset)
             while segments.all[number].file is not found.file:  # compaction may have emptied segments
@@ -285,7 +287,8 @@ class Integrity:
         ends = [(0, segment.base_offset)]
         with contextlib.suppress(KafkaError):  # no header follows
             while True:
-                count, (position, offset) = len(ends), ends[-1]
+                count = len(ends)
+                (position, offset) = ends[-1]
                 header = read_header(data, position)
                 if header.base_offset < offset:
                     del ends[max(1, count - 1) :]
@@ -316,7 +319,8 @@ class Integrity:
             self._doubt()
             reported = [each for each in self._content.segments.all if each.file in self._suspects]
             self._suspects.clear()
-            waiting, self.unchecked = self.unchecked, {}
+            waiting = self.unchecked
+            self.unchecked = {}
             self._mark_unchecked(reported, Source.CACHE)
             self.unchecked = self.unchecked | waiting | self.unchecked
             for segment in reported:
@@ -332,7 +336,8 @@ class Integrity:
         segment = segments.all[segments.holding(checked.base_offset)]
         if segment is not checked or segment.damage:  # deleted or replaced meanwhile, or known
             return False
-        storage, file = segments.files.storage, segment.file
+        storage = segments.files.storage
+        file = segment.file
         stamp = storage.stamp(file.path)
         if stamp is None and not storage.exists(self._content.directory):
             return False
@@ -350,7 +355,8 @@ class Integrity:
             return
         content = self._content
         segment, source = next(iter(self.unchecked.items()))
-        layout, found_here = (content.truncations, content.failure), list[Damage]()
+        layout = (content.truncations, content.failure)
+        found_here = list[Damage]()
         unlocated = [each for each in segment.damage if not each.is_located]
         largest_timestamp = NO_TIMESTAMP
         with contextlib.closing(walk(segment, content.facts, source, chunk=chunk)) as findings:

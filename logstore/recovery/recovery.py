@@ -127,7 +127,8 @@ class LogLoader:
         self, recovery_point: int, *, clean: bool, log_start: int, start_is_exact: bool, before_cut: BeforeCut
     ) -> LoadedLog:
         """See `Log.open`; raises StorageError."""
-        log, segments = self._log, self._segments
+        log = self._log
+        segments = self._segments
         self._storage.make_directory(self._directory)
         log.listing = read_manifest(self._storage, self._directory)
         known = read_epochs(self._storage, self._directory)
@@ -177,7 +178,9 @@ class LogLoader:
         Returns the end of the lost first segments, or 0.
         """
         finish_swap(self._storage, self._directory)
-        log, expected, names = self._log, self._expected, self._storage.list(self._directory)
+        log = self._log
+        expected = self._expected
+        names = self._storage.list(self._directory)
         log.purged_to = stored_purge(names)
         if log.purged_to is None and expected.purged_to is not None:
             log.purged_to = expected.purged_to
@@ -260,7 +263,8 @@ class LogLoader:
         """
         epochs = self._log.epochs
         epochs.truncate_end(self._segments[-1].next_offset)
-        entries, promises_syncs = epochs.entries, self._config.flush_messages == 1
+        entries = epochs.entries
+        promises_syncs = self._config.flush_messages == 1
         may_have_failed_to_sync = promises_syncs and not clean
         if epochs.is_guessed or (entries == known and not may_have_failed_to_sync):
             return
@@ -276,7 +280,8 @@ class LogLoader:
 
     def _recover(self, first: int, before_cut: BeforeCut) -> None:
         """Verify the segments from number `first` on, and cut what cannot stay."""
-        log, segments = self._log, self._segments
+        log = self._log
+        segments = self._segments
         for segment in segments[first:]:
             segment.clear()
         self._skip_to_checkpoint(first)
@@ -299,7 +304,8 @@ class LogLoader:
 
     def _skip_to_checkpoint(self, number: int) -> None:
         """Set a segment to its valid checkpoint, if it has one."""
-        log, segment = self._log, self._segments[number]
+        log = self._log
+        segment = self._segments[number]
         limit = NO_LIMIT if segment is self._segments[-1] else self._segments[number + 1].base_offset
         found = None if log.producers.incomplete else read_checkpoint(self._storage, self._directory)
         if not found or found.base_offset != segment.base_offset or found.spans[-1].next_offset > limit:
@@ -318,7 +324,8 @@ class LogLoader:
 
         Unsynced damage waits for the next intact batch, which decides whether the log goes on behind it.
         """
-        synced, epoch = self._facts.known_to, self._log.epochs.latest
+        synced = self._facts.known_to
+        epoch = self._log.epochs.latest
         waiting: list[tuple[int, Found]] = []
         last = first
         for number in range(first, len(self._segments)):
@@ -364,10 +371,12 @@ class LogLoader:
 
     def _count(self, last: int, number: int, found: Found) -> int:
         """Add a finding to the state of the log and of the segment `number`, which is returned."""
-        log, segment = self._log, self._segments[self._enter(last, number)]
+        log = self._log
+        segment = self._segments[self._enter(last, number)]
         if (damage := damage_of(found)) is not None:
             add_damage(segment.damage, damage)
-        log.verified_last, log.witnessed_to = None, NO_LIMIT
+        log.verified_last = None
+        log.witnessed_to = NO_LIMIT
         if isinstance(found, Damage):
             segment.note_hole(found)
         else:
@@ -392,7 +401,8 @@ class LogLoader:
 
     def _cut_behind(self, last: int, before_cut: BeforeCut) -> None:
         """Fit the files to the counted batches, and drop the segments after number `last`."""
-        segments, end = self._segments, self._segments[last]
+        segments = self._segments
+        end = self._segments[last]
         size = sum(max(0, segment.file.size() - segment.size) for segment in segments[last:])
         lacks_segments = last == len(segments) - 1 and self._expected.lacks_last_segment(end)
         if size or lacks_segments:

@@ -72,8 +72,11 @@ class Wanted:
         *,
         takes_gap: bool = False,
     ) -> None:
-        self.offset, self.up_to, self.proof = offset, up_to, proof
-        self._takes, self._takes_gap = takes, takes_gap
+        self.offset = offset
+        self.up_to = up_to
+        self.proof = proof
+        self._takes = takes
+        self._takes_gap = takes_gap
         self.batches: deque[bytes] = deque()
         self.is_answered = False
 
@@ -128,7 +131,8 @@ def replace_compacted(content: LogContent, integrity: Integrity, chunk: int) -> 
     yield from _roll_past(content, max(min(integrity.damaged, default=0), content.purged_to - 1))
     if not integrity.damaged:
         raise RepairAborted("the damaged segment no longer exists")
-    closed, number = content.segments.all[:-1], content.segments.holding(min(integrity.damaged))
+    closed = content.segments.all[:-1]
+    number = content.segments.holding(min(integrity.damaged))
     old = closed[: max(number + 1, bisect_left(closed, content.compacted_to, key=_BASE_OFFSET))]
     if len(old) <= number:
         raise RepairAborted("the damaged segment is not closed")
@@ -169,8 +173,11 @@ class _Repair:
     def __init__(
         self, content: LogContent, integrity: Integrity, old: list[Segment], chunk: int, given_up: range
     ) -> None:
-        self._content, self._integrity, self._old = content, integrity, old
-        self._chunk, self._given_up = chunk, given_up
+        self._content = content
+        self._integrity = integrity
+        self._old = old
+        self._chunk = chunk
+        self._given_up = given_up
         self._facts = content.facts
         self._end = old[0].base_offset
         self._up_to = old[-1].next_offset
@@ -187,7 +194,8 @@ class _Repair:
     # One segment, batch by batch.
 
     def mend(self) -> RepairSteps[bool]:
-        content, (segment,) = self._content, self._old
+        content = self._content
+        (segment,) = self._old
         if not (yield from self._can_mend(segment)):
             return False
         if not self._starts_log:
@@ -196,7 +204,8 @@ class _Repair:
             )
             earlier = content.segments.all[: content.segments.holding(segment.base_offset)]
             self._states = yield from replay.derive(earlier, segment.base_offset)
-        files, known = content.segments.files, tuple(segment.damage)
+        files = content.segments.files
+        known = tuple(segment.damage)
         failed_reads = files.failed_reads
         with self._new_segment() as new:
             is_doubtful = False
@@ -335,7 +344,8 @@ class _Repair:
 
     def _leave_out(self, new: CleanedSegment, found: Found, offset: int) -> LogSteps[None]:
         """Go on without the batches from `offset` on: give them up, or keep them as damage."""
-        given_up, position = self._given_up, new.size
+        given_up = self._given_up
+        position = new.size
         if isinstance(found, Batch):
             if found.end - 1 in given_up:
                 yield from self._write(new, _stand_in(found))
@@ -420,7 +430,8 @@ class _Repair:
             new.aborted.append(aborted)
 
     def _swap(self, new: CleanedSegment) -> LogSteps[None]:
-        content, base_offset = self._content, self._old[0].base_offset
+        content = self._content
+        base_offset = self._old[0].base_offset
         if self._end < self._up_to:  # all records are deleted
             epoch = max(self._last_epoch, content.epochs.epoch_at(self._end))
             yield from self._write(new, placeholder_at(self._up_to - 1, epoch))
@@ -463,10 +474,12 @@ def lift_bar(content: LogContent) -> LogSteps[None]:
 
 
 def _deriving(content: LogContent) -> RepairSteps[None]:
-    replacements, segments = content.replacements, content.segments
+    replacements = content.replacements
+    segments = content.segments
     epochs = None
     if content.epochs.is_guessed:
-        end, facts = content.end_offset, content.facts._replace(epochs=EpochCache())
+        end = content.end_offset
+        facts = content.facts._replace(epochs=EpochCache())
         found = EpochsOfBatches(EpochCache(), facts, segments.first_offset)
         yield from found.read(tuple(segments.all))
         if (epochs := found.epochs).is_guessed:

@@ -40,7 +40,8 @@ def resume(
 
     `known` is the leader epoch checkpoint, which must agree below `recovery_point`.
     """
-    base, end = segment.base_offset, checkpoint.spans[-1].next_offset
+    base = segment.base_offset
+    end = checkpoint.spans[-1].next_offset
     # The log start may have moved the first epoch's start. The batches confirm all of these claims below.
     epochs = EpochCache(
         EpochStart(epoch, max(start, base) if number else base)
@@ -69,17 +70,20 @@ def _is_intact(segment: Segment, spans: tuple[Span, ...], epochs: EpochCache) ->
 
     A truncation may have outdated an earlier span. Its batches then count as batches without a span.
     """
-    position, offset = 0, segment.base_offset
+    position = 0
+    offset = segment.base_offset
     for span in spans:
         if not _matches(segment.file, span):
             continue
         for _, header in scan_valid(segment.file, position, span.start):
             if header.base_offset != offset or _contradicts(epochs, header):
                 return False
-            position, offset = position + header.size, header.next_offset
+            position = position + header.size
+            offset = header.next_offset
         if position != span.start or _header_at(segment, position).base_offset < offset:
             return False
-        position, offset = span.end, span.next_offset
+        position = span.end
+        offset = span.next_offset
     return position == spans[-1].end
 
 
@@ -91,7 +95,8 @@ def _matches(file: File, span: Span) -> bool:
 
 
 def _restore(segment: Segment, checkpoint: RecoveryCheckpoint) -> None:
-    last, first_timestamp = checkpoint.spans[-1], _header_at(segment, 0).largest_timestamp
+    last = checkpoint.spans[-1]
+    first_timestamp = _header_at(segment, 0).largest_timestamp
     segment.clear()
     segment.restore(
         last.end, last.next_offset, first_timestamp, checkpoint.largest_timestamp, has_aborted=False

@@ -111,7 +111,10 @@ class ProducerReplay:
         expiry: ProducerExpiry,
         until_idle: Callable[[], Iterable[LogStep]] = tuple,
     ) -> None:
-        self._snapshots, self._facts, self._expiry, self.until_idle = snapshots, facts, expiry, until_idle
+        self._snapshots = snapshots
+        self._facts = facts
+        self._expiry = expiry
+        self.until_idle = until_idle
         self.states = ProducerStates()
         self._offset = 0
 
@@ -130,7 +133,8 @@ class ProducerReplay:
 
     def go_on(self, segments: Sequence[Segment], end: int) -> LogSteps[ProducerStates]:
         """Replay from the end of the last call to `end`. Raises StorageError."""
-        start, self._offset = self._offset, end
+        start = self._offset
+        self._offset = end
         for segment in segments:
             if self.states.incomplete or segment.next_offset <= start or segment.base_offset >= end:
                 continue

@@ -87,7 +87,8 @@ def prepare(content: LogContent) -> None:
     """Write the state that is too large for a summary, without a sync. Raises StorageError."""
     if not _can_be_summarized(content) or content.prepared == content.version:
         return
-    active, durability = content.segments.active, content.durability
+    active = content.segments.active
+    durability = content.durability
     for job in content.saving_entries():
         run_job(job)
     if active.size > SMALL_SEGMENT:
@@ -109,7 +110,8 @@ def summarize(content: LogContent) -> LogSummary | None:
     """The summary of a log that is prepared and synced, else None. Raises StorageError."""
     if not _can_be_summarized(content) or content.prepared != content.version or content.needs_sync:
         return None
-    storage, active = content.segments.files.storage, content.segments.active
+    storage = content.segments.files.storage
+    active = content.segments.active
     if content.segments.deleted.was_used and any(
         name.endswith(LEFTOVERS) for name in storage.list(content.directory)
     ):
@@ -126,7 +128,8 @@ def summarize(content: LogContent) -> LogSummary | None:
             )
         )
     try:
-        checksum, stamp = _last_checksum(content), storage.stamp(content.directory)
+        checksum = _last_checksum(content)
+        stamp = storage.stamp(content.directory)
     except KafkaError:
         return None
     if stamp is None:
@@ -204,7 +207,8 @@ def restore(
     producers = ProducerStates(map(state_of, summary.producers))
     if summary.producers:
         producers.expire(expiry_at(now_ms, config))
-    epochs, inherited = EpochCache(summary.epochs), list(segments)
+    epochs = EpochCache(summary.epochs)
+    inherited = list(segments)
     return LoadedLog(
         files,
         segments,

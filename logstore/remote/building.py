@@ -66,7 +66,8 @@ class LogBuilder:
 
     def begin(self, producers: bytes) -> None:
         """Begin at the first remote segment, with the producers' state that no batch from there on shows."""
-        content, remote = self._content, self._remote
+        content = self._content
+        remote = self._remote
         first_offset = min([remote.start_offset, *(each.base_offset for each in remote.spans)])
         if not first_offset:
             return
@@ -78,13 +79,17 @@ class LogBuilder:
 
     def add(self, span: Span, data: Buffer) -> None:
         """Append a remote segment. Raises KafkaError or OffsetsOutOfOrder for batches that do not fit."""
-        view, start, position, count = memoryview(data), 0, 0, 0
+        view = memoryview(data)
+        start = 0
+        position = 0
+        count = 0
         self._content.now_ms = span.written_ms
         while position < len(view):
             header = read_header(view, position)
             if header.base_offset >= span.next_offset:
                 break
-            position, count = position + header.size, count + 1
+            position = position + header.size
+            count = count + 1
             if count % BATCHES_PER_APPEND == 0:
                 self._append(view[start:position])
                 start = position
@@ -129,7 +134,8 @@ class LogBuilder:
         skipped this range would purge the tombstone, and the deleted key would come back. The log's
         `purged_to` says instead how far compaction may have left gaps.
         """
-        content, remote = self._content, self._remote
+        content = self._content
+        remote = self._remote
         self._fill(remote.end_offset)
         if committed is not None:
             self._end_transactions(committed)

@@ -23,7 +23,9 @@ def retained_start(
     log: Log, limit: int, now_ms: int, finished_end: int, *, by_age: bool = True
 ) -> Reading[int]:
     """The log start offset after the expiry of records below `limit`; see `Log.apply_retention`."""
-    remote, start, local_size = log.remote, log.start_offset, log.size
+    remote = log.remote
+    start = log.start_offset
+    local_size = log.size
     policy = RetentionPolicy.of_log(log.config, now_ms, finished_end=finished_end, by_age=by_age)
     if remote is None or not log.config.deletes:
         return start
@@ -40,7 +42,8 @@ def retained_start(
 
 def expirable_end(remote: RemoteLog, policy: RetentionPolicy) -> Reading[int]:
     """The offset up to which `policy` expires `remote`."""
-    start, end = remote.start_offset, remote.end_offset
+    start = remote.start_offset
+    end = remote.end_offset
     for rule in policy.rules(remote.size):
         start = max(start, (yield from _first_kept(remote.spans, rule, min(end, rule.end_offset), end)))
     return start

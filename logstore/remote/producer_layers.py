@@ -34,7 +34,8 @@ def next_layer(layers: Sequence[bytes], snapshot: bytes) -> NextLayer:
     """The change that makes the layers describe `snapshot`, which is empty without producers."""
     if not layers or not snapshot:
         return NextLayer(0, snapshot)
-    old, new = _entries(layers), split_entries(snapshot)
+    old = _entries(layers)
+    new = split_entries(snapshot)
     changes = {producer: entry for producer, entry in new.items() if old.get(producer) != entry}
     changes.update((producer, _removal(producer)) for producer in old if producer not in new)
     kept = len(layers)

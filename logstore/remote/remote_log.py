@@ -74,17 +74,22 @@ class RemoteLog(msgspec.Struct, frozen=True, array_like=True, gc=False):
         images use epochs again. The first epoch of either log may have lost its beginning.
         """
         # Walks both lists of epochs backwards. `own` and `other` are the indexes of the compared epochs.
-        own, other = len(self.epochs) - 1, len(epochs) - 1
-        own_end, other_end = self.end_offset, end_offset
+        own = len(self.epochs) - 1
+        other = len(epochs) - 1
+        own_end = self.end_offset
+        other_end = end_offset
         while own >= 0 and other >= 0:
-            (own_epoch, own_start), (other_epoch, other_start) = self.epochs[own], epochs[other]
+            (own_epoch, own_start) = self.epochs[own]
+            (other_epoch, other_start) = epochs[other]
             later_one_is_first_epoch = (own if own_start > other_start else other) == 0
             begins_alike = own_start == other_start or later_one_is_first_epoch
             end = min(own_end, other_end)
             if own_epoch == other_epoch and begins_alike and end >= max(own_start, other_start):
                 return end if end > self.start_offset else 0
             if own_epoch >= other_epoch:
-                own, own_end = own - 1, own_start
+                own = own - 1
+                own_end = own_start
             else:
-                other, other_end = other - 1, other_start
+                other = other - 1
+                other_end = other_start
         return 0

@@ -149,7 +149,8 @@ class ColdRanges:
 
     def ahead(self, source: _Source, position: int, size: int) -> DiskLoad | None:
         """The load that a read on a trail needs, even if the kernel has read ahead by itself."""
-        trail, end = self.trail_at(position), position + size
+        trail = self.trail_at(position)
+        end = position + size
         if trail is None or self._is_uncached:
             return None
         is_small_and_cached = size < SMALLEST_LOAD and end <= trail.end
@@ -182,9 +183,11 @@ class ColdRanges:
         """Note a finished load, which has also dropped the pages far behind."""
         self.finished[load] = loaded
         self._is_uncached = loaded.data is not None
-        start, cold_to = load.wanted.start, loaded.cold_to
+        start = load.wanted.start
+        cold_to = loaded.cold_to
         if (trail := self.trail_at(start)) is not None:
-            trail.start, trail.end = max(trail.start, start - KEPT_BEHIND), max(trail.end, cold_to)
+            trail.start = max(trail.start, start - KEPT_BEHIND)
+            trail.end = max(trail.end, cold_to)
         elif cold_to:
             self._trails = [_Trail(start, cold_to), *self._trails[: MAX_TRAILS - 1]]
 
@@ -217,7 +220,8 @@ class ColdRanges:
 def _load(cache: PageCache, source: _Source, wanted: _Range, trail: _Trail | None, keeps: bool) -> _Loaded:
     """The work of the thread. Raises StorageError or FileNotFoundError if the file cannot be opened."""
     opened = source.open_for_thread()
-    file, start = opened.file, wanted.start
+    file = opened.file
+    start = wanted.start
     file_size = file.size()
     size = max(0, min(wanted.end, file_size) - start)
     is_cold = not cache.has(file, start, size)

@@ -63,7 +63,8 @@ class DeletedSegments:
         """The part of `add` that a thread may do; `note` must follow. False after a full disk."""
         self._storage.remove(segment.path(ENTRIES))
         # Readers open the file by its name, and an earlier segment of this offset may still have readers.
-        path, number = segment.path(LOG + DELETED), 0
+        path = segment.path(LOG + DELETED)
+        number = 0
         while self._storage.exists(path):
             number += 1
             path = segment.path(f"{LOG}.{number}{DELETED}")

@@ -100,7 +100,8 @@ class Entries:
         self._base_offset = base_offset
         self._suffix = suffix
         self._unsaved: dict[int, bytes] = {}
-        self._next_offset = self._epoch = -1
+        self._next_offset = -1
+        self._epoch = -1
         self._saved_to = 0
         """The entries below this position are in the file. A thread raises it while it holds `_lock`."""
         self._lock = files.storage.new_lock()
@@ -137,16 +138,21 @@ class Entries:
         Returns False if a batch does not continue its predecessor. The caller must then save the entries
         before the batches count, because recovery could not tell that batch from a damaged one.
         """
-        at, size, continues = 0, len(batches), True
+        at = 0
+        size = len(batches)
+        continues = True
         while at < size:
             base_offset, length, epoch, flags, delta = _FRAME.unpack_from(batches, at)
             end = at + LOG_OVERHEAD + length
-            entry = self._unsaved[position + at] = bytes(batches[at : at + BATCH_OVERHEAD])
+            entry = bytes(batches[at : at + BATCH_OVERHEAD])
+            self._unsaved[position + at] = entry
             if flags & CONTROL:
                 self._unsaved[position + at] += _marker(control_of(batches, at, read_header(entry)))
             if base_offset != self._next_offset or epoch != self._epoch:
-                continues, self._epoch = False, epoch
-            self._next_offset, at = base_offset + delta + 1, end
+                continues = False
+                self._epoch = epoch
+            self._next_offset = base_offset + delta + 1
+            at = end
         return continues
 
     def add_lost(self, entry: Entry) -> None:
@@ -270,7 +276,8 @@ class Entries:
         The batches lie between `positions`, which has one item more. An identity is a header up to the end
         of Kafka's checksum.
         """
-        unsaved, differing = self.unsaved, None
+        unsaved = self.unsaved
+        differing = None
         if positions[0] not in unsaved:
             read = partial(self._read_differing, positions[0], positions[-1], identities)
             differing = self._at_hand(source, (positions[0], positions[-1], None), read)
@@ -302,12 +309,15 @@ class Entries:
 
     def _slot_of(self, read_at: _ReadAt, slots: int, position: int) -> int:
         """The slot behind the last valid entry before `position`."""
-        low, high = 1, slots
+        low = 1
+        high = slots
         while low < high:
-            middle = slot = (low + high) // 2
+            middle = (low + high) // 2
+            slot = middle
             count = 1
             while not (found := self._valid(read_at, slot, count)) and slot + count < high:
-                slot, count = slot + count, min(_SLOTS_AT_ONCE, high - slot - count)
+                slot += count
+                count = min(_SLOTS_AT_ONCE, high - slot)
             if found and _position_of(found[0][1]) < position:
                 low = found[0][0] + 1
             else:
@@ -316,7 +326,8 @@ class Entries:
 
     def _valid(self, read_at: _ReadAt, first: int, count: int) -> list[tuple[int, bytes]]:
         """The number and the content of each valid slot among `count` slots."""
-        data, seed = read_at(first * SLOT, count * SLOT), self._seed
+        data = read_at(first * SLOT, count * SLOT)
+        seed = self._seed
         slots = enumerate((data[at : at + SLOT] for at in range(0, len(data), SLOT)), first)
         return [(number, slot) for number, slot in slots if slot == _seal(slot[:_BODY], seed, number)]
 
@@ -350,7 +361,8 @@ class Entries:
     ) -> Found | None:
         if not self._files.keeps_entries:
             return None
-        loads, subject = self._files.loads, (source.version, ENTRIES, name)
+        loads = self._files.loads
+        subject = (source.version, ENTRIES, name)
         if (load := loads.finished.get(subject)) is not None and load.is_done:
             outcome: Found | None = load.outcome
             return outcome

@@ -168,12 +168,16 @@ class TimeIndex:
 
     def encode(self) -> bytes:
         """The content of the `.timeindex` file."""
-        timestamps, offsets = self._timestamps[:], self._offsets[:]
+        timestamps = self._timestamps[:]
+        offsets = self._offsets[:]
         if sys.byteorder == "little":
             timestamps.byteswap()
             offsets.byteswap()
-        halves, words = array("i", timestamps.tobytes()), array("i", bytes(TIME_ENTRY * len(offsets)))
-        words[0::3], words[1::3], words[2::3] = halves[0::2], halves[1::2], offsets
+        halves = array("i", timestamps.tobytes())
+        words = array("i", bytes(TIME_ENTRY * len(offsets)))
+        words[0::3] = halves[0::2]
+        words[1::3] = halves[1::2]
+        words[2::3] = offsets
         return words.tobytes()
 
     @classmethod
@@ -184,9 +188,11 @@ class TimeIndex:
         index = cls(base_offset)
         if data:
             words = array("i", data)
-            offsets = index._offsets = words[2::3]
+            offsets = words[2::3]
+            index._offsets = offsets
             del words[2::3]
-            timestamps = index._timestamps = array("q", words.tobytes())
+            timestamps = array("q", words.tobytes())
+            index._timestamps = timestamps
             if sys.byteorder == "little":
                 offsets.byteswap()
                 timestamps.byteswap()

@@ -59,7 +59,8 @@ class DiskLoad(BlockingRead[Any]):
     def finish(self) -> None:
         """Offer the result to the next attempts, and call the waiters."""
         self._loads.add_finished(self)
-        waiters, self.waiters = self.waiters, {}
+        waiters = self.waiters
+        self.waiters = {}
         for waiter in waiters:
             waiter()
 
@@ -130,7 +131,8 @@ class Loads:
             loaded = None  # the read is unfinished, so its loads still count
             return wait.load
         finally:
-            self.read, self._cached = outer, None
+            self.read = outer
+            self._cached = None
             if loaded:
                 self._loaded.pop(name, None)
 
@@ -152,7 +154,8 @@ class Loads:
 
     def waiting[T](self, read: Callable[[], T]) -> T:
         """Call `read`, and let it wait for the disk even within an attempt."""
-        outer, self.read = self.read, None
+        outer = self.read
+        self.read = None
         try:
             return read()
         finally:
@@ -160,7 +163,8 @@ class Loads:
 
     def is_cached(self, cache: PageCache, file: CachedFile, position: int, size: int) -> bool:
         """Ask the page cache. One probe serves the whole attempt."""
-        known, end = self._cached, position + size
+        known = self._cached
+        end = position + size
         if known is not None and known[0] is file and known[1] <= position and end <= known[2]:
             return True
         is_cached = cache.has(file, position, size)

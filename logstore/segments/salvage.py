@@ -30,7 +30,8 @@ def _run_from(file: File, position: int) -> Iterator[tuple[int, int, int, int]]:
         is_plausible = LOG_OVERHEAD + length >= BATCH_OVERHEAD and delta >= 0
         if not (adjoins and is_plausible):
             return
-        end, expected = position + LOG_OVERHEAD + length, base_offset + delta + 1
+        end = position + LOG_OVERHEAD + length
+        expected = base_offset + delta + 1
         yield position, end, base_offset, expected
         position = end
 
@@ -47,7 +48,8 @@ def find_successor(file: File, position: int, end: int, *, after: int, limit: in
         may_follow = start > position and after <= base_offset and next_offset <= limit
         if may_follow and next(scan_valid(file, start, min(stop, end)), None):
             return start
-        position, fills_file = start, stop == end
+        position = start
+        fills_file = stop == end
     found = find_valid_batch(file, position, end, after=after, limit=limit)
     while found is not None and not _is_followed(file, found, end):
         found = find_valid_batch(file, found, end, after=after, limit=limit)

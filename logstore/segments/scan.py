@@ -90,7 +90,8 @@ def scan_valid(file: File, position: int, end: int) -> Iterator[tuple[int, Batch
     start = position
     while end - position >= BATCH_OVERHEAD:
         if position - start + BATCH_OVERHEAD > len(data):
-            start, data = position, file.read_at(position, min(_CHUNK, end - position))
+            start = position
+            data = file.read_at(position, min(_CHUNK, end - position))
         try:
             header = read_header(data, position - start)
         except KafkaError:
@@ -99,7 +100,8 @@ def scan_valid(file: File, position: int, end: int) -> Iterator[tuple[int, Batch
         if following > end:
             return
         if following - start > len(data) and header.size <= _CHUNK:
-            start, data = position, file.read_at(position, min(_CHUNK, end - position))
+            start = position
+            data = file.read_at(position, min(_CHUNK, end - position))
         if following - start <= len(data):
             is_valid = check_crc(data, position - start, header)
         else:
@@ -117,7 +119,8 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
     of small batches, so it builds no headers.
     """
     position, offset = ends[-1]
-    size, unpack = len(data), _CHECKED.unpack_from
+    size = len(data)
+    unpack = _CHECKED.unpack_from
     for _ in range(most - len(ends)):
         if size - position < BATCH_OVERHEAD:
             return
@@ -129,7 +132,8 @@ def extend_run(ends: list[tuple[int, int]], data: memoryview, epoch: int, limit:
             return
         if crc != crc32c(data[position + IDENTITY_BYTES : following]):
             return
-        position, offset = following, base_offset + delta + 1
+        position = following
+        offset = base_offset + delta + 1
         ends.append((position, offset))
 
 
@@ -142,7 +146,8 @@ class VerifiedRun(NamedTuple):
 
     def within(self, start: int, size: int) -> VerifiedRun | None:
         """The batches in a range that begins at a batch, with positions from `start`."""
-        first, stop = bisect_left(self.ends, (start + 1,)), bisect_left(self.ends, (start + size + 1,))
+        first = bisect_left(self.ends, (start + 1,))
+        stop = bisect_left(self.ends, (start + size + 1,))
         first_position = self.ends[first - 1][0] if first else 0
         if first == stop or start != first_position:
             return None

@@ -109,7 +109,8 @@ class Segment:
         self.base_offset = base_offset
         self.file = SegmentFile(files, self.path(LOG), None) if exists else files.open(self.path(LOG))
         self.entries = Entries(files, base_offset)
-        self.opened_ms = self.written_ms = now_ms
+        self.opened_ms = now_ms
+        self.written_ms = now_ms
         self._resume: dict[int, int] = {}
         """The positions at which recent reads have ended, by offset. Their readers go on from there."""
         self.may_have_index = True
@@ -233,13 +234,16 @@ class Segment:
         try:
             indexes = self.indexes
         except KafkaError:  # the damage is not located yet, and the index can do without the earlier batches
-            indexes = self._indexes = Indexes(self.base_offset, self._interval)
+            indexes = Indexes(self.base_offset, self._interval)
+            self._indexes = indexes
         indexes.truncate(position, offset)
         for at, header in last:
             indexes.add_unindexed(at, header.size, header.next_offset, header.largest_timestamp)
         if not position:
-            self.first_timestamp, self.aborted = NO_TIMESTAMP, AbortedTransactions()
-        self.size, self.next_offset = position, offset
+            self.first_timestamp = NO_TIMESTAMP
+            self.aborted = AbortedTransactions()
+        self.size = position
+        self.next_offset = offset
         self._start_recent(offset)
         self.aborted.truncate(offset)
         self.damage = [
@@ -301,7 +305,8 @@ class Segment:
     ) -> None:
         """Open from a summary; call `release` or `resume` next. Raises CorruptIndexError, StorageError."""
         self.size = size
-        self.next_offset = self._floor = next_offset
+        self.next_offset = next_offset
+        self._floor = next_offset
         self.first_timestamp = first_timestamp
         self._largest = largest
         self.indexes.resume(size, largest)
@@ -387,7 +392,8 @@ class Segment:
         None means that the caller reads the files itself: outside an attempt, if the files are at hand, or if
         the load has failed. In the last case the caller then gets the error.
         """
-        loads, subject = self.file.loads, (self.file.version, OFFSET_INDEX)
+        loads = self.file.loads
+        subject = (self.file.version, OFFSET_INDEX)
         if loads.read is None:
             return None
         if (load := loads.finished.get(subject)) is not None:
@@ -495,7 +501,8 @@ class Segment:
         """Headers of the last batches before an offset, within `entries` index entries and `size` bytes."""
 
         def read() -> list[BatchHeader]:
-            offsets, end = self.indexes.offsets, self.locate(before)
+            offsets = self.indexes.offsets
+            end = self.locate(before)
             entry = min(offsets.from_end(entries, end), offsets.floor_position(max(0, end - size)))
             return [header for _, header in self._scan_from(entry, end)]
 
@@ -565,7 +572,8 @@ class Segment:
         """
         if offset < self._floor:
             return self._read_older(offset, max_bytes, up_to, at_least_one)
-        nexts, positions = self._nexts, self._positions
+        nexts = self._nexts
+        positions = self._positions
         first = bisect_right(nexts, offset)
         count = len(nexts)
         if first == count:
@@ -591,10 +599,12 @@ class Segment:
             found = next(self.scan(start), None)
             if not at_least_one or found is None or found[1].next_offset > up_to:
                 return EMPTY_SLICE
-            end, next_offset = start + found[1].size, found[1].next_offset
+            end = start + found[1].size
+            next_offset = found[1].next_offset
         for damage in self.damage:  # the scans pass over damage, and a slice must not
             if start <= damage.position < end:
-                end, next_offset = damage.position, damage.start
+                end = damage.position
+                next_offset = damage.start
         self.note_resume(next_offset, end)
         return LogSlice(self.file, start, end - start, next_offset)
 
@@ -609,7 +619,8 @@ class Segment:
 
         None unless an earlier read has ended at `offset`, and the index is in memory. Raises WouldWait.
         """
-        start, indexes = self._resume.get(offset), self._indexes
+        start = self._resume.get(offset)
+        indexes = self._indexes
         if start is None or indexes is None:
             return None
         limit = min(start + max_bytes, self.size)

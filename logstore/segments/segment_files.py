@@ -79,7 +79,8 @@ class FileSync:
 
     def steps(self) -> Iterator[None]:
         """Sync, and yield whenever the disk has made progress. Raises StorageError."""
-        descriptor, self._descriptor = self._opened(), None
+        descriptor = self._opened()
+        self._descriptor = None
         if descriptor is None:
             return
         self._pin = None
@@ -285,7 +286,8 @@ class SegmentFile:
 
     def open_at_hand(self) -> Descriptor:
         """As `descriptor`. Within an attempt, raises WouldWait if the disk must find the file first."""
-        loads, storage = self._files.loads, self._files.storage
+        loads = self._files.loads
+        storage = self._files.storage
         if self.held is None and self._unlinked is None and loads.read is not None:
             subject = self.version
             if not (loads.was_loaded(subject) or storage.cache.has_name(self.path)):
@@ -303,7 +305,8 @@ class SegmentFile:
 
     def kept(self, position: int, size: int) -> bytes | None:
         """See `ColdRanges.kept`. A failed load counts as a failed read."""
-        held, files = self.held or self.open_at_hand(), self._files
+        held = self.held or self.open_at_hand()
+        files = self._files
         if files.loads.is_cached(files.storage.cache, held.file, position, size):
             return None
         try:
@@ -351,9 +354,11 @@ class SegmentFile:
 
         The file stays open for that thread.
         """
-        held, path = self.descriptor(), self.path
+        held = self.descriptor()
+        path = self.path
         self.edits += 1
-        is_replaced = self._is_replaced = _is_shared(held)
+        is_replaced = _is_shared(held)
+        self._is_replaced = is_replaced
 
         def truncate() -> None:
             if is_replaced:
@@ -406,19 +411,25 @@ class SegmentFile:
 
     def reopen(self) -> None:
         """Go on with the file that has this file's name now."""
-        self.held = self.pinned = self._unlinked = None
+        self.held = None
+        self.pinned = None
+        self._unlinked = None
 
     def relocate(self, directory: str) -> None:
         """Go on with the file of the same name in another directory. Running operations end undisturbed."""
         self.path = f"{directory}/{self.path.rpartition('/')[2]}"
-        self.held = self.pinned = None
+        self.held = None
+        self.pinned = None
         if not self.path.endswith(".unlinked"):
             self._unlinked = None
 
     def close(self) -> None:
         """Close the file for good, as soon as running operations have ended."""
         self._is_closed = True
-        self.held = self.pinned = self._unlinked = self._cold = None
+        self.held = None
+        self.pinned = None
+        self._unlinked = None
+        self._cold = None
 
 
 def _is_shared(descriptor: Descriptor) -> bool:
@@ -511,7 +522,8 @@ class SegmentFiles:
         if self._unsynced is not None and self._unsynced is not file:
             self._unsynced.pinned = None
             self.note_reading(self._unsynced)
-        self._unsynced, self._active = self._active, file
+        self._unsynced = self._active
+        self._active = file
         self.keep_open(file, descriptor)
 
     def resume(self, file: SegmentFile) -> None:
@@ -522,7 +534,8 @@ class SegmentFiles:
         """The sync of a file, for another thread."""
         sync = FileSync(self.storage, file.path, file.held, file.pinned)
         if file is self._unsynced:
-            self._unsynced = file.pinned = None
+            self._unsynced = None
+            file.pinned = None
             self.note_reading(file)
         return sync
 
@@ -548,4 +561,5 @@ class SegmentFiles:
         """Forget the files of a closed log. Their reference cycles would wait for the garbage collector."""
         self._reading = []
         self.suspects.clear()
-        self._active = self._unsynced = None
+        self._active = None
+        self._unsynced = None

@@ -199,7 +199,8 @@ class Segments:
 
     def relocate(self, directory: str, remains: str) -> None:
         """See `Log.relocate`; raises StorageError."""
-        self._directory = self.files.directory = directory
+        self._directory = directory
+        self.files.directory = directory
         self.files.close()
         self.deleted.relocate(remains)
         for segment in self.all:

@@ -43,7 +43,8 @@ class LogSlice(NamedTuple):
 
         None if the page cache has that part. Raises StorageError.
         """
-        file, position = self.file, self.position + start
+        file = self.file
+        position = self.position + start
         if not isinstance(file, SegmentFile):
             return file.kept(position, size) if isinstance(file, VirtualFile) else None
         return file.loads.attempt((file, position), partial(file.kept, position, size))

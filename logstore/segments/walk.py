@@ -108,7 +108,8 @@ def walk(
     With `headers_only`, an entry stands in for its batch, which is not read. Without `locates`, a hole
     reaches to the next entry or the segment's end, because the search for its end may read the whole file.
     """
-    position, offset = 0, segment.base_offset
+    position = 0
+    offset = segment.base_offset
     if start > offset:
         find = partial(_anchor_before, segment, start)
         position, offset = find() if source is Source.HERE else (yield from segment.at_hand(find))
@@ -153,14 +154,16 @@ def _anchor_before(segment: Segment, offset: int) -> tuple[int, int]:
     anchors = [(0, segment.base_offset)]
     anchors += ((each.end_position, each.end) for each in segment.damage if each.end <= offset)
     with contextlib.suppress(KafkaError):  # without an index, the walk begins earlier
-        index, distance = segment.indexes.offsets, 1
+        index = segment.indexes.offsets
+        distance = 1
         entry = index.floor(offset - 1)
         while entry.position > max(anchors)[0]:
             header = _header_of(memoryview(segment.file.read_at(entry.position, BATCH_OVERHEAD)))
             is_confirmed = header is not None and header.last_offset == entry.last_offset
             if header is not None and is_confirmed and not segment.is_damaged_at(entry.position):
                 return entry.position, header.base_offset
-            entry, distance = index.floor_position(max(0, entry.position - distance)), 4 * distance + NEAR
+            entry = index.floor_position(max(0, entry.position - distance))
+            distance = 4 * distance + NEAR
     return max(anchors)
 
 
@@ -188,8 +191,14 @@ class _Walk:
         size: int,
         limit: int,
     ) -> None:
-        self._segment, self._facts, self._source, self._chunk = segment, facts, source, chunk
-        self._position, self._offset, self._size, self._limit = position, offset, size, limit
+        self._segment = segment
+        self._facts = facts
+        self._source = source
+        self._chunk = chunk
+        self._position = position
+        self._offset = offset
+        self._size = size
+        self._limit = limit
         self.epoch = NO_EPOCH
         """The leader epoch of the last batch."""
         self.has_all_rises = False
@@ -199,7 +208,8 @@ class _Walk:
         self._may_have_gaps = facts.may_have_gaps
         self._entries: deque[Entry] = deque()
         self._has_more_entries = True
-        self._data, self._data_start = memoryview(b""), 0
+        self._data = memoryview(b"")
+        self._data_start = 0
 
     def findings(self, *, headers_only: bool, locates: bool) -> Generator[Found | LogStep]:
         entries = self._entries
@@ -221,7 +231,8 @@ class _Walk:
             if isinstance(found, Batch):
                 self.epoch = found.header.partition_leader_epoch
                 self._may_have_gaps |= found.start > self._offset
-            self._position, self._offset = found.end_position, found.end
+            self._position = found.end_position
+            self._offset = found.end
             yield found
 
     def _compare(self, entry: Entry) -> LogSteps[Batch]:
@@ -247,7 +258,8 @@ class _Walk:
         limit = min(limit, self._segment.base_offset + MAX_SPAN)
         if not self._offset + follows_hole <= header.base_offset <= header.last_offset < limit:
             return None
-        epoch, known = header.partition_leader_epoch, self._facts.epochs.epoch_at(header.base_offset)
+        epoch = header.partition_leader_epoch
+        known = self._facts.epochs.epoch_at(header.base_offset)
         is_contradicted = header.base_offset < self._facts.known_to and known not in (epoch, NO_EPOCH)
         if is_contradicted or epoch < self.epoch:
             return None
@@ -309,8 +321,10 @@ class _Walk:
     # Reading.
 
     def _read_entries(self) -> LogSteps[None]:
-        segment, most = self._segment, max(self._chunk // _BYTES_PER_ENTRY, 16)
-        entries, position = segment.entries, self._position
+        segment = self._segment
+        most = max(self._chunk // _BYTES_PER_ENTRY, 16)
+        entries = segment.entries
+        position = self._position
         if self._source is Source.HERE:
             found = entries.saved_at_hand(segment.file, position, most)
         else:
@@ -338,7 +352,8 @@ class _Walk:
             data = yield from self._with_file(lambda file: file.read_at(position, wanted), wanted)
         if len(data) < size < wanted:  # the unreadable sector may belong to a later batch
             data = yield from self._with_file(lambda file: file.read_at(position, size), size)
-        self._data, self._data_start = memoryview(data), position
+        self._data = memoryview(data)
+        self._data_start = position
         return self._data[:size]
 
     def _with_file[Result](self, work: Callable[[_Readable], Result], size: int = 0) -> LogSteps[Result]:

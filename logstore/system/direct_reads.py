@@ -29,7 +29,8 @@ def _reopen(descriptor: int, path: str) -> int | None:
 
         if not hasattr(fcntl, "F_NOCACHE"):
             return None
-        is_usable, second = False, os.open(path, os.O_RDONLY)
+        is_usable = False
+        second = os.open(path, os.O_RDONLY)
         try:
             fcntl.fcntl(second, fcntl.F_NOCACHE, 1)
             is_usable = os.path.sameopenfile(descriptor, second)

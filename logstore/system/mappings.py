@@ -33,7 +33,9 @@ class FileMapping:
     __slots__ = ("__weakref__", "address", "end", "start")
 
     def __init__(self, address: int, start: int, end: int) -> None:
-        self.address, self.start, self.end = address, start, end
+        self.address = address
+        self.start = start
+        self.end = end
 
     def __del__(self) -> None:
         _unmap(self.address, self.end - self.start)

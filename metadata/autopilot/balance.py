@@ -98,7 +98,8 @@ class BalancePlanner:
 
     def _may_copy(self, entry: Entry, source: Load, target: Load) -> bool:
         """Whether the replica may go from `source` to `target` without harm to machines, racks or disks."""
-        survey, replicas = self._survey, entry.replicas
+        survey = self._survey
+        replicas = entry.replicas
         if target.broker_id in replicas or entry.is_moving or entry.is_placed:
             return False
         if self._all_are_tight:
@@ -205,7 +206,8 @@ class BalancePlanner:
 
     def _even_leaders(self) -> Steps[None]:
         def may_move(entry: Entry, _: Load, target: Load) -> bool:
-            partition, leader = entry.image, target.broker_id
+            partition = entry.image
+            leader = target.broker_id
             is_free = (
                 not entry.is_moving and not entry.is_placed and len(partition.isr) == len(entry.replicas)
             )
@@ -237,7 +239,8 @@ class BalancePlanner:
 
     def _ask_each_source(self, measure: _Measure, mean: float, *, crosses_mean: bool) -> Steps[None]:
         """A source that is at the mean already gives one partition to a target, so that all give alike."""
-        survey, amount = self._survey, measure.of_broker
+        survey = self._survey
+        amount = measure.of_broker
         targets = sorted(survey.targets, key=amount)
         for source in sorted(self._members, key=amount, reverse=True):
             planned = len(survey.moves)
@@ -265,7 +268,8 @@ class BalancePlanner:
         """
         if source.rack is None or target.rack is None or source.rack == target.rack:
             return False
-        partners, broker_id = self._survey.census.partners, source.broker_id
+        partners = self._survey.census.partners
+        broker_id = source.broker_id
         return (
             partners[broker_id, target.rack] == source.before.replicas
             and not partners[broker_id, source.rack]
@@ -274,7 +278,8 @@ class BalancePlanner:
     def _offered_leaderships(self, source: Load, target: Load) -> Steps[Sequence[Entry]]:
         """The partitions that prefer `source` as their leader, and have a replica on `target`."""
         if source.broker_id not in self._led:
-            led = self._led[source.broker_id] = defaultdict(list)
+            led: dict[int, list[Entry]] = defaultdict(list)
+            self._led[source.broker_id] = led
             held = yield from self._survey.held_by(source.broker_id)
             for entries in in_steps(held):
                 for entry in entries:
@@ -286,7 +291,8 @@ class BalancePlanner:
 
     def _hand_over(self, measure: _Measure, source: Load, target: Load, mean: float) -> Steps[None]:
         """Move partitions of one broker to another, until one of the two reaches the mean."""
-        survey, amount = self._survey, measure.of_broker
+        survey = self._survey
+        amount = measure.of_broker
 
         def pays(entry: Entry) -> bool:
             return amount(source) - amount(target) > measure.of_partition(entry) + TOLERANCE * mean
@@ -300,7 +306,8 @@ class BalancePlanner:
             self._candidates[pair] = [(self._kind(entry), entry) for entry in found]
         if not (candidates := self._candidates[pair]):
             return
-        given, taken = (yield from self._kinds(measure, source)), (yield from self._kinds(measure, target))
+        given = yield from self._kinds(measure, source)
+        taken = yield from self._kinds(measure, target)
 
         def need(candidate: tuple[_Kind, Entry]) -> tuple[float, bool, int]:
             """First the kind that is spread worst, then a follower, whose move disturbs no client."""
@@ -330,7 +337,8 @@ class BalancePlanner:
         """A broker's partitions by kind. The caller keeps the counts true as it plans moves."""
         key = measure.reason, load.broker_id
         if key not in self._kind_counts:
-            counts = self._kind_counts[key] = Counter()
+            counts: Counter[_Kind] = Counter()
+            self._kind_counts[key] = counts
             for entries in in_steps((yield from self._survey.held_by(load.broker_id))):
                 counts.update([self._kind(each) for each in entries if measure.held(each, load)])
                 yield

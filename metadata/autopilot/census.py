@@ -86,11 +86,13 @@ class Census:
             changed = image.topics
         for topic in changed:
             yield from self._replace(before.by_id.get(topic.topic_id), topic)
-        self._image, self._is_updating = image, False
+        self._image = image
+        self._is_updating = False
 
     def _has_other_racks(self, image: MetadataImage) -> bool:
         """Whether a rack has come or gone, or a broker with replicas has another rack, or none any more."""
-        before, now = self._rack_of, _racks_of(image)
+        before = self._rack_of
+        now = _racks_of(image)
         return self._racks != {*now.values()} or any(
             before.get(each) != now.get(each) and self._image.topics.has(each) for each in {*before, *now}
         )
@@ -102,14 +104,16 @@ class Census:
 
     def _resize(self, broker_id: int, report: ReplicaSizes) -> Steps[None]:
         """Replace a broker's report."""
-        before, self._sizes[broker_id] = self._sizes.get(broker_id, {}), report
+        before = self._sizes.get(broker_id, {})
+        self._sizes[broker_id] = report
         if before is report or not self._image.topics:
             return
         yield
         if before == report:
             return
         for seen, name in enumerate(chain(report, filterfalse(report.__contains__, before)), 1):
-            old, new = before.get(name, {}), report.get(name, {})
+            old = before.get(name, {})
+            new = report.get(name, {})
             if old != new and (topic := self._image.topics.get(name)) is not None:
                 yield from self._resize_topic(broker_id, topic, old, new)
             elif seen % PARTITIONS_PER_STEP == 0:
@@ -138,7 +142,8 @@ class Census:
         removed: Iterable[int] = range(len(old.partitions) if old else 0)
         added: Iterable[int] = range(len(new.partitions) if new else 0)
         if old and new and (wanted_factor(old), old.placed) == (wanted_factor(new), new.placed):
-            replaced, common = list(replaced_numbers(old, new)), min(len(old.partitions), len(new.partitions))
+            replaced = list(replaced_numbers(old, new))
+            common = min(len(old.partitions), len(new.partitions))
             removed = chain(replaced, range(common, len(old.partitions)))
             added = chain(replaced, range(common, len(new.partitions)))
         if old is not None:
@@ -152,7 +157,8 @@ class Census:
     def _count_all(self, topic: TopicImage, numbers: Iterable[int], sign: int) -> Steps[None]:
         wanted = wanted_factor(topic)
         for done, number in enumerate(numbers, 1):
-            key, partition = (topic.name, number), topic.partitions[number]
+            key = (topic.name, number)
+            partition = topic.partitions[number]
             replicas = _target(partition)
             self._count(key, partition, replicas, sign)
             if sign < 0:

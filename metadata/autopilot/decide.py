@@ -66,7 +66,8 @@ def decide(
 
     The `census` and the `standstill` of earlier decisions spare this decision their work.
     """
-    census, standstill = census or Census(), standstill or Standstill()
+    census = census or Census()
+    standstill = standstill or Standstill()
     yield from census.update(situation.view.image, situation.sizes)
     survey = ReplicaCounts(situation, census)
     yield
@@ -104,7 +105,8 @@ def _plan_replicas(survey: ReplicaCounts) -> Steps[Plan]:
 
 def unsettled_brokers(survey: ReplicaCounts) -> list[int]:
     """The brokers that hold balancing up: they have just come, or they have replicas and may yet return."""
-    situation, image = survey.situation, survey.image
+    situation = survey.situation
+    image = survey.image
     ready = situation.standing.settled & situation.sizes.keys()
     return [
         broker_id
@@ -122,7 +124,8 @@ def _outage(survey: ReplicaCounts) -> tuple[int, ...]:
     A dead node counts only while it has a copy or a vote, and while no operator has drained it. A replica
     that was placed on a dead broker is no copy. The brokers of one machine count once.
     """
-    image, roster = survey.image, survey.situation.roster
+    image = survey.image
+    roster = survey.situation.roster
     brokers = {
         each: image.is_active(each)
         for each, load in survey.loads.items()

@@ -67,7 +67,8 @@ class AutopilotMemory:
         if self._stopped_at is not None:
             self._postpone(now - self._stopped_at)
         self._stopped_at = None if has_leader else now
-        self._term_began, self._is_active = now, is_active
+        self._term_began = now
+        self._is_active = is_active
 
     def _postpone(self, seconds: float) -> None:
         self._brokers = {each: _Since(epoch, time + seconds) for each, (epoch, time) in self._brokers.items()}
@@ -103,7 +104,8 @@ class AutopilotMemory:
         voters, learners = (roster.voters, roster.learners) if roster else ((), ())
         if roster is not None:
             self._note_roster(roster, now)
-        stable, late = now - settings.stabilization, now - settings.replace_after
+        stable = now - settings.stabilization
+        late = now - settings.replace_after
         counts = self._outage_ended <= late
         brokers = self._brokers.items()
         return NodeStates(
@@ -131,7 +133,8 @@ class AutopilotMemory:
     def _note_roster(self, roster: Roster, now: float) -> None:
         """At the start of a term, every controller looks alive, and none caught up. That ends no timer."""
         is_young = now - self._term_began < ALIVE_WITHIN
-        silent, caught_up = self._silent_since, self._caught_up_since
+        silent = self._silent_since
+        caught_up = self._caught_up_since
         self._silent_since = {
             each.node_id: silent.get(each.node_id, now - each.silent_for)
             for each in (*roster.learners, *roster.voters)

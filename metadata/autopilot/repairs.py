@@ -36,7 +36,8 @@ def withdrawals(survey: ReplicaCounts) -> Iterator[Withdrawal]:
     """The new replicas of running moves that cannot catch up, or that nobody wants any more."""
     image = survey.image
     for entry in survey.running:
-        partition, key = entry.image, (entry.topic.topic_id, entry.number)
+        partition = entry.image
+        key = (entry.topic.topic_id, entry.number)
         is_undone = survey.own_moves[key] is MoveReason.DRAIN and not any(
             map(image.autopilot.drain_of, partition.removing)
         )
@@ -81,7 +82,8 @@ def plan_repairs(survey: ReplicaCounts) -> Steps[bool]:
 
 def _needy(survey: ReplicaCounts) -> Steps[Iterable[Entry]]:
     """The partitions on brokers that may be leaving, and those that have to grow; small ISRs first."""
-    census, standing = survey.census, survey.situation.standing
+    census = survey.census
+    standing = survey.situation.standing
     leaving = {each.broker_id for each in survey.image.autopilot.drains}
     found: list[Iterable[Entry]] = []
     if survey.situation.settings.is_enabled:
@@ -108,7 +110,8 @@ class _Repairs:
         self.is_waiting = False
 
     def plan(self, entry: Entry) -> None:
-        survey, partition = self._survey, entry.image
+        survey = self._survey
+        partition = entry.image
         leaving, reason = self._leaving(entry)
         is_due = leaving >= 0 or (survey.situation.settings.is_enabled and entry.has_to_grow)
         if not is_due or entry.is_planned:
@@ -156,7 +159,8 @@ class _Repairs:
 
         A topic grows in waves, so the partitions that have grown already do not count.
         """
-        situation, topic = self._survey.situation, entry.topic
+        situation = self._survey.situation
+        topic = entry.topic
         replicas = len(assignment_of(entry.image).original)
         if situation.view.rules(topic.name).min_isr <= replicas:
             return False
@@ -201,16 +205,19 @@ class _Repairs:
 
     def _best(self, entry: Entry, staying: tuple[int, ...]) -> Load | None:
         """The broker for a new replica: by the emptiest rack, then space to spare, then the least load."""
-        survey, taken = self._survey, {*staying, *entry.image.replicas}
+        survey = self._survey
+        taken = {*staying, *entry.image.replicas}
         used: list[str | None] = [load.rack for load in survey.loads_of(staying) if load.rack is not None]
-        best, least = None, (len(used) + 1, True)
+        best = None
+        least = (len(used) + 1, True)
         least_possible = min(map(used.count, self._racks), default=0), False
         for load in survey.lightest_first(survey.targets):
             cost = used.count(load.rack), load.used_share(entry.size) > CROWDED
             if cost >= least or load.broker_id in taken:
                 continue
             if _has_space(load, entry.size) and not survey.shares_machine(load, staying):
-                best, least = load, cost
+                best = load
+                least = cost
                 if least == least_possible:
                     break
         return best

@@ -48,8 +48,10 @@ def why(move: Move) -> str:
 
 def running_move(survey: ReplicaCounts, entry: Entry) -> Move:
     """The move that one of `ReplicaCounts.running` makes."""
-    topic, sets = entry.topic, assignment_of(entry.image)
-    reason, epoch = survey.own_moves[topic.topic_id, entry.number], entry.image.partition_epoch
+    topic = entry.topic
+    sets = assignment_of(entry.image)
+    reason = survey.own_moves[topic.topic_id, entry.number]
+    epoch = entry.image.partition_epoch
     return Move(
         topic.name, topic.topic_id, entry.number, epoch, sets.original, sets.target, reason, entry.size
     )
@@ -73,7 +75,8 @@ def describe(
     `down_for` has the seconds of brokers, and `silent_for` those of controllers.
     """
     plan, survey = yield from decide(_without_waits(situation), census)
-    running, planned = [], []
+    running = []
+    planned = []
     for entry in survey.running:
         running.append(_shown(running_move(survey, entry), situation, survey, entry))
         yield
@@ -122,7 +125,8 @@ def _without_waits(situation: Situation) -> Situation:
 def _summary(
     situation: Situation, plan: Plan, survey: ReplicaCounts, waits: Sequence[str]
 ) -> tuple[AutopilotState, str]:
-    settings, image = situation.settings, survey.image
+    settings = situation.settings
+    image = survey.image
     if not allows(image, Level.SELF_MANAGEMENT):
         state: AutopilotState = "waiting" if is_true(image, ENABLE) else "off"
         return (
@@ -157,7 +161,8 @@ def _waits(
     down_for: Mapping[int, float],
     silent_for: Mapping[int, float],
 ) -> Iterator[str]:
-    replace_after, standing = situation.settings.replace_after, situation.standing
+    replace_after = situation.settings.replace_after
+    standing = situation.standing
     for broker_id in unsettled_brokers(survey):
         left = _duration(replace_after - down_for.get(broker_id, 0.0))
         yield f"Broker {broker_id} is down. Balancing waits, and its replicas are replaced in {left}."
@@ -215,14 +220,16 @@ def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry
 
 def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNode, ...]]:
     """The nodes as they are now. The survey's own counts are those after the plan."""
-    image, roster = survey.image, situation.roster
+    image = survey.image
+    roster = situation.roster
     voters = {each.node_id: each for each in (roster.voters if roster else ())}
     learners = {each.node_id: each for each in (roster.learners if roster else ())}
     nodes = []
     totals = survey.census.totals
     for node_id in sorted({*image.brokers, *filter(image.topics.has, totals), *voters, *learners}):
         load = image.topics.load_of(node_id)
-        broker, controller = image.brokers.get(node_id), voters.get(node_id) or learners.get(node_id)
+        broker = image.brokers.get(node_id)
+        controller = voters.get(node_id) or learners.get(node_id)
         is_up = broker.active if broker else controller is not None and controller.is_alive
         state = _state(situation, node_id, is_up=is_up, has_duties=load.replicas > 0 or node_id in voters)
         disks = Load(broker, situation.disks.get(node_id, ())) if broker else None
@@ -245,7 +252,8 @@ def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNo
 
 
 def _state(situation: Situation, node_id: int, *, is_up: bool, has_duties: bool) -> PilotedNodeState:
-    image, standing = situation.view.image, situation.standing
+    image = situation.view.image
+    standing = situation.standing
     if image.autopilot.drain_of(node_id) is not None:
         return "draining" if has_duties else "drained"
     if is_up:

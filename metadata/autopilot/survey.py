@@ -102,7 +102,8 @@ class ReplicaCounts:
     def __init__(self, situation: Situation, census: Census) -> None:
         self.situation = situation
         self.census = census
-        self.image = image = situation.view.image
+        image = situation.view.image
+        self.image = image
         self.loads = {
             broker_id: Load(
                 image.brokers[broker_id], situation.disks.get(broker_id, ()), census.totals.get(broker_id)
@@ -145,9 +146,8 @@ class ReplicaCounts:
         if entry is None:
             partition = topic.partitions[number]
             size = self.census.size_on(partition.leader, topic.name, number)
-            entry = self._entries[topic.name, number] = Entry(
-                topic, number, partition, partition.replicas, size
-            )
+            entry = Entry(topic, number, partition, partition.replicas, size)
+            self._entries[topic.name, number] = entry
             if topic.restored is not None:  # a log that is being built has no size yet, and must stay
                 entry.is_planned = topic.awaits_log(number)
         return entry
@@ -159,7 +159,8 @@ class ReplicaCounts:
     def held_by(self, broker_id: int) -> Steps[list[Entry]]:
         """A broker's partitions before this decision, without those that running moves take away."""
         if broker_id not in self._held:
-            held = self._held[broker_id] = []
+            held: list[Entry] = []
+            self._held[broker_id] = held
             for done, (topic, number, partition) in enumerate(self.image.topics.partitions_of(broker_id), 1):
                 if broker_id not in partition.removing:
                     held.append(self.entry(topic, number))
@@ -238,7 +239,8 @@ class ReplicaCounts:
 
     def plan(self, entry: Entry, target: tuple[int, ...], reason: MoveReason) -> None:
         """Add a move, and count its result."""
-        before, topic = entry.replicas, entry.topic
+        before = entry.replicas
+        topic = entry.topic
         for load in self.loads_of(each for each in target if each not in before):
             load.free -= entry.size
             load.incoming += entry.size
@@ -246,7 +248,8 @@ class ReplicaCounts:
         for load in self.loads_of(each for each in before if each not in target):
             load.leaving += entry.size
         self._count(entry, -1)
-        entry.replicas, entry.is_planned = target, True
+        entry.replicas = target
+        entry.is_planned = True
         self._count(entry, 1)
         epoch = entry.image.partition_epoch
         self.moves.append(

@@ -61,7 +61,8 @@ def quorum_size(nodes: int) -> int:
 class _Voters:
     def __init__(self, situation: Situation, roster: Roster, *, waits: bool) -> None:
         self._roster = roster
-        self._image = image = situation.view.image
+        image = situation.view.image
+        self._image = image
         self._is_enabled = situation.settings.is_enabled
         standing = situation.standing
         self._retired = {each.broker_id for each in image.autopilot.drains}
@@ -86,7 +87,8 @@ class _Voters:
 
     def replace(self, voter: RosterEntry) -> VoteChange | Obstacle:
         """The next step for a voter that is drained, unregistered or lost."""
-        node_id, staying = voter.node_id, self._staying
+        node_id = voter.node_id
+        staying = self._staying
         if not self._roster.is_dynamic:
             return Obstacle(ObstacleKind.FIXED_QUORUM, node_id)
         is_retired = node_id in self._retired

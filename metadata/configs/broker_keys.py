@@ -52,7 +52,9 @@ from metadata.configs.types import (
 from metadata.levels import Level
 
 _BOOLEAN = ConfigType.BOOLEAN
-_SHORT, _INT, _LONG = ConfigType.SHORT, ConfigType.INT, ConfigType.LONG
+_SHORT = ConfigType.SHORT
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
 _POSITIVE: Final = Between(1, LONG_MAX)
 _RETENTION: Final = PositiveOrUnlimited()

@@ -21,7 +21,9 @@ from metadata.configs.types import (
     UpdateMode,
 )
 
-_SHORT, _INT, _LONG = ConfigType.SHORT, ConfigType.INT, ConfigType.LONG
+_SHORT = ConfigType.SHORT
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
 _POSITIVE: Final = Between(1, LONG_MAX)
 

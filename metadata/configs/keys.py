@@ -245,7 +245,8 @@ def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, st
             )
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be {bound}: from {least} to {most}")
     for kind in ("consumer", "share"):
-        session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+        session = f"{kind}.session.timeout.ms"
+        heartbeat = f"{kind}.heartbeat.interval.ms"
         if overrides.keys() & {session, heartbeat} and values[session] <= values[heartbeat]:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{session} must be greater than {heartbeat}")
 

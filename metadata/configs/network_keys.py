@@ -10,7 +10,8 @@ import msgspec
 from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType, ConfigValue, UpdateMode
 
-_INT, _LONG = ConfigType.INT, ConfigType.LONG
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
 _POSITIVE: Final = Between(1, LONG_MAX)
 

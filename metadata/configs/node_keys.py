@@ -26,8 +26,11 @@ from metadata.configs.types import (
 )
 from metadata.levels import Level
 
-_BOOLEAN, _STRING, _LIST = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.LIST
-_INT, _LONG = ConfigType.INT, ConfigType.LONG
+_BOOLEAN = ConfigType.BOOLEAN
+_STRING = ConfigType.STRING
+_LIST = ConfigType.LIST
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
 _ANY: Final = Anything()
 _POSITIVE: Final = Between(1, LONG_MAX)

@@ -7,7 +7,9 @@ from typing import Final
 from metadata.configs.node_keys import node_setting
 from metadata.configs.types import INT_MAX, LONG_MAX, Between, ConfigType
 
-_INT, _LONG, _STRING = ConfigType.INT, ConfigType.LONG, ConfigType.STRING
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
+_STRING = ConfigType.STRING
 _POSITIVE: Final = Between(1, LONG_MAX)
 
 JAAS_FILE: Final = "java.security.auth.login.config"

@@ -25,8 +25,10 @@ from metadata.configs.types import (
 )
 from metadata.levels import Level
 
-_BOOLEAN, _STRING = ConfigType.BOOLEAN, ConfigType.STRING
-_SHORT, _INT = ConfigType.SHORT, ConfigType.INT
+_BOOLEAN = ConfigType.BOOLEAN
+_STRING = ConfigType.STRING
+_SHORT = ConfigType.SHORT
+_INT = ConfigType.INT
 _ANY: Final = Anything()
 _NATURAL: Final = Between(0, INT_MAX)
 _POSITIVE: Final = Between(1, INT_MAX)

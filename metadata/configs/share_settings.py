@@ -51,8 +51,10 @@ def share_settings(layers: ConfigLayers) -> ShareSettings:
         low, high = map(value, SHARE_LIMITS[name])
         return int(max(low, min(number, high)))
 
-    session, heartbeat = bounded("share.session.timeout.ms"), bounded("share.heartbeat.interval.ms")
-    reset, backoff = value("share.auto.offset.reset"), value("share.redelivery.backoff.ms")
+    session = bounded("share.session.timeout.ms")
+    heartbeat = bounded("share.heartbeat.interval.ms")
+    reset = value("share.auto.offset.reset")
+    backoff = value("share.redelivery.backoff.ms")
     age = reset_duration_ms(reset)
     return ShareSettings(
         record_lock_duration_ms=bounded("share.record.lock.duration.ms"),
@@ -85,9 +87,11 @@ class KnownShareSettings:
     def of(self, image: MetadataImage, group_id: str) -> ShareSettings:
         """The group's settings."""
         if image.configs.version is not self._version:
-            self._version, self._known = image.configs.version, {}
+            self._version = image.configs.version
+            self._known = {}
         key = group_id if image.configs.group(group_id) else None
         known = self._known.get(key)
         if known is None:
-            known = self._known[key] = share_settings(self._layers(image, group_id))
+            known = share_settings(self._layers(image, group_id))
+            self._known[key] = known
         return known

@@ -34,7 +34,9 @@ class StoreUrl(NamedTuple):
         found = _URL.fullmatch(text.strip())
         if found is None:
             raise ValueError("A bucket's URL begins with s3://, gs://, az:// or file://")
-        scheme, bucket, path = found[1].lower(), found[2], found[3]
+        scheme = found[1].lower()
+        bucket = found[2]
+        path = found[3]
         if "@" in bucket or (":" in bucket and "@" in path):
             raise ValueError(
                 "A bucket's URL takes no credentials. Use object.storage.access.key and "

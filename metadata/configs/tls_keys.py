@@ -17,7 +17,9 @@ from metadata.configs.types import (
     Validator,
 )
 
-_STRING, _LIST, _PASSWORD = ConfigType.STRING, ConfigType.LIST, ConfigType.PASSWORD
+_STRING = ConfigType.STRING
+_LIST = ConfigType.LIST
+_PASSWORD = ConfigType.PASSWORD
 _ANY: Final = Anything()
 
 

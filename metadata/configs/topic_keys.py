@@ -19,7 +19,10 @@ from metadata.configs.types import (
 )
 from metadata.levels import Level
 
-_BOOLEAN, _STRING, _INT, _LONG = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.INT, ConfigType.LONG
+_BOOLEAN = ConfigType.BOOLEAN
+_STRING = ConfigType.STRING
+_INT = ConfigType.INT
+_LONG = ConfigType.LONG
 _LONGEST_JAVA_ARRAY: Final = INT_MAX - 8
 _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS

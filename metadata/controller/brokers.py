@@ -47,7 +47,8 @@ def returns_with_its_node(image: MetadataImage, command: RegisterBroker) -> bool
 
 def check_machine(image: MetadataImage, command: RegisterBroker) -> None:
     """Raise KafkaError if the broker's id belongs to another machine, or the level allows no machines."""
-    broker_id, machine = command.broker_id, command.process_of
+    broker_id = command.broker_id
+    machine = command.process_of
     existing = image.brokers.get(broker_id)
     if existing is not None and existing.process_of != machine:
         owner = "another node" if existing.process_of is None else f"a process of node {existing.process_of}"
@@ -330,7 +331,8 @@ def _check_not_cloned(sessions: Sessions, command: RegisterBroker, existing: Bro
     if existing.incarnation == command.incarnation_id or not (is_elsewhere and has_same_disk):
         return
     duplicate = sessions.duplicate(command.broker_id, command.incarnation_id, now)
-    host, port = existing.node_endpoint.host, existing.node_endpoint.port
+    host = existing.node_endpoint.host
+    port = existing.node_endpoint.port
     if duplicate is not None and duplicate.is_clone:
         raise KafkaError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, copied_from(command.broker_id, host, port))
     if duplicate is not None and now - duplicate.since < DUPLICATE_WAIT:

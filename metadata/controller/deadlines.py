@@ -49,7 +49,8 @@ class Deadlines:
         return sorted({key for key in self._queued_until(now) if self._deadlines.get(key, inf) <= now})
 
     def _queued_until(self, now: float) -> Iterator[int]:
-        heap, positions = self._heap, [0]
+        heap = self._heap
+        positions = [0]
         while positions:
             position = positions.pop()
             if position < len(heap) and heap[position][0] <= now:

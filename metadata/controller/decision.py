@@ -225,7 +225,8 @@ class View:
             values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name)
             if values not in self._shared_rules:
                 self._shared_rules[values] = self.rules_with(overrides)
-            known = self._rules[topic] = self._shared_rules[values]
+            known = self._shared_rules[values]
+            self._rules[topic] = known
         return known
 
     def layers(self, overrides: Mapping[str, str]) -> ConfigLayers:
@@ -237,5 +238,6 @@ class View:
         layers = self.layers(overrides)
         min_isr = value_of(_MIN_ISR, layers)
         assert isinstance(min_isr, int)
-        unclean, keeps_elr = bool(value_of(_UNCLEAN, layers)), level_of(self.image, ELR_VERSION) > 0
+        unclean = bool(value_of(_UNCLEAN, layers))
+        keeps_elr = level_of(self.image, ELR_VERSION) > 0
         return TopicRules(min_isr, unclean, keeps_elr, allows(self.image, Level.BEST_COPY))

@@ -17,7 +17,8 @@ from metadata.records import DrainedBroker, MetadataRecord
 
 def set_drain(image: MetadataImage, command: SetDrain) -> list[MetadataRecord]:
     """The record of the change, if any. Raises KafkaError(INVALID_REQUEST)."""
-    state, broker_id = image.autopilot, command.broker_id
+    state = image.autopilot
+    broker_id = command.broker_id
     if not (
         broker_id in image.brokers or broker_id in image.unregistered_brokers or state.drain_of(broker_id)
     ):

@@ -53,7 +53,8 @@ class InstantController:
 
     def _carry_out(self, deciding: Deciding) -> Reply:
         while True:
-            before, records = self.image, deciding.step(self.image)
+            before = self.image
+            records = deciding.step(self.image)
             self.commit(records)
             for violation in violations(before, records, self.image):
                 raise AssertionError(f"violated invariant: {violation}")

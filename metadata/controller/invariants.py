@@ -71,7 +71,8 @@ def _of_partitions(
     """`changed` has the results of the earlier records. Partitions that share an image are judged once."""
     judged: dict[int, tuple[PartitionImage, PartitionImage]] = {}
     for topic_id, numbers in _named(record):
-        topic, latest = before.topics.by_id.get(topic_id), changed.setdefault(topic_id, {})
+        topic = before.topics.by_id.get(topic_id)
+        latest = changed.setdefault(topic_id, {})
         partitions = () if topic is None else topic.partitions
         for number in numbers:
             if number >= len(partitions):  # created by these records

@@ -120,7 +120,8 @@ class Attempt:
         is_one_of_several = isinstance(records, Progress) or self._recorded > 0
         if so_far is None or not (records or is_one_of_several):
             return records, reply
-        first, self._recorded = self._recorded, len(_results_of(so_far))
+        first = self._recorded
+        self._recorded = len(_results_of(so_far))
         added = _with_results(so_far, _results_of(so_far)[first:])
         if is_long(added, MAX_VALUES):
             return records, reply

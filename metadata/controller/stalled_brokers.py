@@ -16,10 +16,12 @@ def others_can_take_over(
 
     False if the broker has an unreplicated partition, which the page cache may still serve, or no partition.
     """
-    topics, effort = view.image.topics, 0
+    topics = view.image.topics
+    effort = 0
     for listed, numbers in topics.under(broker_id):
         if effort >= EFFORT_PER_STEP:
-            view, effort = (yield ()), 0
+            view = yield ()
+            effort = 0
         effort += TOPIC_COST + len(numbers)
         topic = view.image.topics.by_id.get(listed.topic_id)
         if topic is None:

@@ -134,7 +134,8 @@ class _Steering:
         return entry if entry is not None and is_same and entry.partition.has_leader else None
 
     def _change(self, entry: PartitionEntry, change: Change) -> MetadataRecord | None:
-        rules, brokers = self._view.rules(entry.topic.name), brokers_of(self._view)
+        rules = self._view.rules(entry.topic.name)
+        brokers = brokers_of(self._view)
         return change_partition(entry.topic.topic_id, entry.number, entry.partition, change, rules, brokers)
 
     # -- moves ------------------------------------------------------------------------------------
@@ -143,7 +144,8 @@ class _Steering:
         entry = self._unchanged(action)
         if entry is None or (action.topic_id, action.partition) not in self._moves:
             return None
-        partition, gone = entry.partition, action.broker_id
+        partition = entry.partition
+        gone = action.broker_id
         if gone not in partition.adding or gone in partition.isr or gone in partition.elr:
             return None
         brokers = self._view.image.brokers
@@ -159,7 +161,8 @@ class _Steering:
         return self._change(entry, Change(partition.isr, assignment=assignment))
 
     def _applies(self, move: Move) -> bool:
-        entry, image = self._unchanged(move), self._view.image
+        entry = self._unchanged(move)
+        image = self._view.image
         if entry is None or on_one_machine(image.brokers, move.target):
             return False
         if move.reason is MoveReason.DRAIN:
@@ -200,20 +203,23 @@ class _Steering:
             for each in image.autopilot.drains
             if each.broker_id in image.brokers or image.topics.has(each.broker_id)
         )
-        moves, lowered = tuple(self._moves.values()), tuple(self._lowered.values())
+        moves = tuple(self._moves.values())
+        lowered = tuple(self._lowered.values())
         return AutopilotRecord(drains, moves, lowered, rate if moves else 0)
 
     # -- min.insync.replicas ----------------------------------------------------------------------
 
     def _lower_min_isr(self, moves: list[Move]) -> None:
-        view, values = self._view, dict[str, int]()
+        view = self._view
+        values = dict[str, int]()
         for move in moves:
             replicas = len(move.before)
             if not set(move.target) <= set(move.before) and replicas < view.rules(move.topic).min_isr:
                 values[move.topic] = min(replicas, values.get(move.topic, replicas))
         growing: list[MetadataRecord] = []
         for name, value in values.items():
-            topic_id, override = view.image.topics.by_name[name].topic_id, self._override(name)
+            topic_id = view.image.topics.by_name[name].topic_id
+            override = self._override(name)
             known = self._lowered.get(topic_id)
             is_own = known is not None and override == str(known.value)
             self._lowered[topic_id] = LoweredMinIsr(

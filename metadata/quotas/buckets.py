@@ -46,7 +46,8 @@ class TokenBucket:
     def record(self, amount: float, rate: float, now: float) -> None:
         """Take tokens."""
         self._missing = self._missing_at(rate, now) + amount
-        self._updated, self.full_at = now, now + self._missing / rate
+        self._updated = now
+        self.full_at = now + self._missing / rate
 
     def wait(self, rate: float, now: float) -> float:
         """Seconds until the bucket is no longer overdrawn; negative while tokens are left."""
@@ -151,7 +152,8 @@ class RateBucket:
         return rate, sum(each.waited for each in samples) / max(waits, 1)
 
     def _expire(self, now: float) -> None:
-        samples, (number, seconds) = self._samples, self._windows
+        samples = self._samples
+        (number, seconds) = self._windows
         while samples and now - samples[0].last >= number * seconds:
             del samples[0]
             self._total = sum([each.amount for each in samples])
@@ -175,7 +177,8 @@ class Buckets[B: TokenBucket | RateBucket]:
             return bucket
         if len(self._buckets) >= MAX_BUCKETS:
             self._buckets.popitem(last=False)
-        bucket = self._buckets[key] = self._make(self._windows)
+        bucket = self._make(self._windows)
+        self._buckets[key] = bucket
         return bucket
 
     def items(self) -> list[tuple[Hashable, B]]:

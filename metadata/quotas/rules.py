@@ -12,7 +12,9 @@ from kafkawire.shared_map import changed_keys
 from metadata.image import QuotaEntity
 from metadata.records import QuotaEntityPart
 
-USER, CLIENT_ID, IP = "user", "client-id", "ip"
+USER = "user"
+CLIENT_ID = "client-id"
+IP = "ip"
 LONGEST_NAME: Final = 100
 """Characters of a name that are kept. A client id may have 32 KB."""
 

@@ -136,9 +136,11 @@ def decode_catalog(name: str, data: Buffer, base_data: Buffer = b"") -> Catalog:
         if version == _HAS_BASE:
             stored = msgspec.msgpack.decode(body, type=_Differences)
             parts = msgspec.msgpack.decode(_decompressed(stored.parts), type=list[Part])
-            content, base = assemble(_decompressed(base_data), parts, MAX_CATALOG_BYTES), stored.base
+            content = assemble(_decompressed(base_data), parts, MAX_CATALOG_BYTES)
+            base = stored.base
         else:
-            content, base = _decompressed(body), None
+            content = _decompressed(body)
+            base = None
         catalog = replace(msgspec.msgpack.decode(content, type=Catalog), base=base)
     except (zlib.error, msgspec.DecodeError, ValueError) as error:
         raise DamagedObjectError(f"{name} is damaged: {error}") from None

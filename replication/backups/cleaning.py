@@ -13,7 +13,8 @@ from replication.tiers.limits import uploaded_end
 
 def cleanable_end(replica: LocalReplica) -> int:
     """The offset below which a cleaning may collect keys and remove records."""
-    stable, remote = replica.log.last_stable_offset(replica.high_watermark), replica.log.remote
+    stable = replica.log.last_stable_offset(replica.high_watermark)
+    remote = replica.log.remote
     if not replica.settings.has_bucket:
         return stable
     if remote is None or uploaded_end(replica) < remote.end_offset:

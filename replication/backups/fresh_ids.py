@@ -25,7 +25,8 @@ MAX_SCHEMA_STEP: Final = 1 << 29
 
 def id_records(catalog: Catalog, newest: MetadataImage, now_ms: int) -> list[MetadataRecord]:
     """The first records of a restore of `catalog`. `newest` are the newest metadata in the backup."""
-    before, point = newest.fresh_ids, catalog.name.time_ms // 1000
+    before = newest.fresh_ids
+    point = catalog.name.time_ms // 1000
     elapsed = min(max(0, now_ms // 1000 - point), MAX_SCHEMA_STEP)
     now = point + elapsed
     skipped = elapsed + MARGIN

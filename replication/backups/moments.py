@@ -97,7 +97,8 @@ def judge(image: MetadataImage, notes: Mapping[int, Notes], held: Collection[int
     left_out_ends: dict[TopicIdPartition, int] = {}
     snapshot = SnapshotPoint(image, {}, {}, left_out_ends)
     for topic, index, partition in image.topics.partitions():
-        key, leader = (topic.topic_id.bytes, index), partition.leader
+        key = (topic.topic_id.bytes, index)
+        leader = partition.leader
         found = _find(topic, key, partition, notes.get(leader))
         if is_left_out(image.configs.topic(topic.name)):
             if isinstance(found, PartitionSnapshot):
@@ -143,7 +144,8 @@ def is_confirmed(image: MetadataImage, later: MetadataImage, held: Collection[in
     }
     held_throughout = set(held) - restarted
     for change in delta.partitions:
-        old, new = change.old, change.new
+        old = change.old
+        new = change.new
         elections = new.partition_epoch + 1 if old is None else new.leader_epoch - old.leader_epoch
         if elections and new.has_leader and new.leader not in held_throughout:
             return False

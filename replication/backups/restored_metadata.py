@@ -132,6 +132,7 @@ def _in_batches[T](weighted: Iterable[tuple[T, int]]) -> Iterator[tuple[T, ...]]
         total += weight
         if total >= COMMAND_BYTES or len(batch) == ITEMS_PER_STEP:
             yield tuple(batch)
-            batch, total = [], 0
+            batch = []
+            total = 0
     if batch:
         yield tuple(batch)

@@ -144,9 +144,12 @@ def catalog_topics(
     remote_log: Callable[[TopicIdPartition], RemoteLog | None],
 ) -> Steps[dict[bytes, CatalogTopic]]:
     """The topics of the snapshot point's catalog."""
-    topics, pending = {}, pending_topics(snapshot, before)
+    topics = {}
+    pending = pending_topics(snapshot, before)
     for topic in snapshot.image.topics:
-        topic_id, logs, behind = topic.topic_id.bytes, [], []
+        topic_id = topic.topic_id.bytes
+        logs = []
+        behind = []
         if is_left_out(snapshot.image.configs.topic(topic.name)):
             topics[topic_id] = _left_out_topic(snapshot, before, topic)
             yield

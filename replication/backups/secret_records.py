@@ -79,7 +79,8 @@ def split_records(image: MetadataImage) -> tuple[list[MetadataRecord], list[Meta
 
 
 def _is_public(record: ConfigRecord) -> bool:
-    kind, name = record.resource_type, record.name
+    kind = record.resource_type
+    name = record.name
     if (kind, name) == (ConfigResourceType.GROUP, SPONSOR_KEY):
         return True
     key = find_broker_key(name) if kind is ConfigResourceType.BROKER else _KEYS.get(kind, {}).get(name)

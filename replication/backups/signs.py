@@ -117,7 +117,8 @@ class ForeignSigns:
         self.suggest_clone |= has_own_id and self._has_listed
         self._has_listed = True
         if self.are_silent(now):
-            self._sightings = self._sightings_of_own_id = 0
+            self._sightings = 0
+            self._sightings_of_own_id = 0
             self.suggest_clone = False
 
     def store_failed(self) -> None:

@@ -78,7 +78,8 @@ def plan_folder(
     """
     if not oldest or any(folder not in point.records for point in oldest):
         return None  # the table is younger than the oldest restore point
-    histories, singles = set[Needed](), set[Needed]()
+    histories = set[Needed]()
+    singles = set[Needed]()
     for point in (*oldest, *later):
         if table := point.live.get(folder):
             if not table.metadata or table.url != url:

@@ -174,7 +174,8 @@ class ReplicaFetcher:
         if self._session_epoch == 0:
             return  # no request was sent since the last reset
         self._session_id = NEW_SESSION
-        self._session_epoch = self._applied = 0
+        self._session_epoch = 0
+        self._applied = 0
         self._asked.clear()
         self._caught_up.clear()
         self._dropped.clear()
@@ -193,7 +194,8 @@ class ReplicaFetcher:
         the leader's session remembers the others.
         """
         changed, dropped, full = self._take_changes(now)
-        applied, self._applied = self._applied, 0
+        applied = self._applied
+        self._applied = 0
         return StreamFetch(
             self.local_id,
             broker_epoch,
@@ -245,7 +247,8 @@ class ReplicaFetcher:
         dropped = (
             [key for key in _pop_first(self._dropped) if key not in self._asked] if self._dropped else []
         )
-        full, self._full = self._full, []
+        full = self._full
+        self._full = []
         return changed, dropped, full or ()
 
     def _wait_ms(self, longest: int, now: float) -> int:
@@ -311,10 +314,12 @@ class ReplicaFetcher:
 
         A replica takes one reply at a time if it syncs before it acknowledges, or its disk is full or slow.
         """
-        role, settings = partition.role, partition.settings
+        role = partition.role
+        settings = partition.settings
         if not isinstance(role, FollowerRole):
             return
-        key, log = partition.key, partition.log
+        key = partition.key
+        log = partition.log
         end = log.end_offset
         asked = self._asked.get(key)
         full_disk = find_full_disk_hold(partition) if partition.holds.on_appends else None
@@ -510,7 +515,8 @@ class ReplicaFetcher:
     ) -> QueuedAppend | None:
         """Append the records, and have the next request acknowledge them. After a failure, retry later."""
         log = partition.log
-        start_before, end_before = log.start_offset, log.end_offset
+        start_before = log.start_offset
+        end_before = log.end_offset
         purged_to = fetched.adjust_to
         epoch_starts = fetched.epoch_starts if isinstance(fetched, FetchedWithEpochs) else ()
         cleaned_to = fetched.cleaned_to if type(fetched) is FetchedCompacted else 0
@@ -592,7 +598,8 @@ class ReplicaFetcher:
         at 100. A log that ends at 250 is ahead, which only an unclean election brings about without a
         diverging epoch. That log is truncated to 200, or starts again at 100 if it has nothing below 200.
         """
-        log, leader_end = partition.log, fetched.adjust_to
+        log = partition.log
+        leader_end = fetched.adjust_to
         is_behind = log.end_offset < fetched.log_start
         is_ahead = 0 <= leader_end < log.end_offset
         is_wholly_ahead = is_ahead and leader_end <= log.start_offset

@@ -85,7 +85,8 @@ class _Fetching(msgspec.Struct):
         if self.asked.mode & FetchMode.MASK == FetchMode.ONCE:
             self.in_flight = entry.size > 0
         else:
-            self.offset = self.progress.sent_offset = entry.next_offset
+            self.offset = entry.next_offset
+            self.progress.sent_offset = self.offset
 
 
 class ReplicaSession:
@@ -125,7 +126,8 @@ class ReplicaSession:
         self._budget = budget
         self._paused: dict[TopicIdPartition, None] = {}
         """Throttled partitions, which the first request after `_resume_at` queues again."""
-        self._received_at = self._resume_at = 0.0
+        self._received_at = 0.0
+        self._resume_at = 0.0
 
     @property
     def has_news(self) -> bool:
@@ -175,7 +177,8 @@ class ReplicaSession:
         self.epoch = request.session_epoch
         self._received_at = now
         if self._paused and now >= self._resume_at:
-            paused, self._paused = self._paused, {}
+            paused = self._paused
+            self._paused = {}
             for key in paused:
                 if key in self._fetching:
                     self._enqueue(key, self._fetching[key])
@@ -195,7 +198,8 @@ class ReplicaSession:
     ) -> None:
         """Pass one fetch offset to its partition, remember it, and queue the partition if it has news."""
         key = (asked.topic_id, asked.partition)
-        partition, known = lookup(key), self._fetching.get(key)
+        partition = lookup(key)
+        known = self._fetching.get(key)
         goes_on = asked.mode & FetchMode.MASK == FetchMode.GO_ON
         if goes_on and known is None:
             return  # a refusal is on its way, after which the follower starts again
@@ -224,7 +228,8 @@ class ReplicaSession:
         if known is None or known.role is not partition.role:
             known = self._start_watching(partition, key, asked)
         known.asked = asked
-        progress = known.progress = known.role.followers[self.replica_id]
+        progress = known.role.followers[self.replica_id]
+        known.progress = progress
         if not goes_on:
             # A follower that finds a wrong checksum has no message for that. It fetches the same records
             # again. The leader sends recent batches unverified, and must verify them from now on.
@@ -232,7 +237,9 @@ class ReplicaSession:
             repeats_last_reply = known.in_flight and asked.offset == known.offset
             if repeats_streamed or repeats_last_reply:
                 partition.log.integrity.end_freshness()
-            known.sent_high_watermark = known.sent_log_start = -1  # the follower ignores replies in flight
+            # The follower ignores replies in flight.
+            known.sent_high_watermark = -1
+            known.sent_log_start = -1
             known.offset = asked.offset
             known.in_flight = False
             progress.sent_offset = -1
@@ -247,7 +254,8 @@ class ReplicaSession:
         self._forget(key)
         role = partition.leads()
         progress = role.followers[self.replica_id]
-        fetching = self._fetching[key] = _Fetching(key, partition, role, progress, asked, asked.offset)
+        fetching = _Fetching(key, partition, role, progress, asked, asked.offset)
+        self._fetching[key] = fetching
         partition.watchers[self] = None
         return fetching
 
@@ -367,7 +375,8 @@ class ReplicaSession:
         read: list[tuple[_Fetching, FetchedPartition]] = []
         slices: list[LogSlice] = []
         room = max(max_bytes, 1)
-        misfits = verified = 0
+        misfits = 0
+        verified = 0
         for key in keys:
             is_reply_full = room <= 0 or misfits == MAX_MISFITS or verified >= MAX_VERIFIED
             if is_reply_full:
@@ -431,7 +440,8 @@ class ReplicaSession:
     def _throttled_rate(self, fetching: _Fetching) -> int | None:
         """The rate that limits a follower, if it lacks committed records and is outside the ISR."""
         partition = fetching.partition
-        rule, role = partition.settings.leader_throttle, partition.role
+        rule = partition.settings.leader_throttle
+        role = partition.role
         if rule is None or not rule.covers(partition.index) or not isinstance(role, LeaderRole):
             return None
         is_behind = fetching.asked.offset < partition.high_watermark
@@ -452,7 +462,9 @@ class ReplicaSession:
         self, fetching: _Fetching, room: int, *, at_least_one: bool
     ) -> tuple[FetchedPartition, LogSlice]:
         """Read one partition's changes. Raises KafkaError if this broker has lost the leadership."""
-        partition, leader, offset = fetching.partition, fetching.role, fetching.offset
+        partition = fetching.partition
+        leader = fetching.role
+        offset = fetching.offset
         if partition.role is not leader:
             partition.leads()  # raises if another broker leads
             raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH)  # a role lasts for one epoch
@@ -461,7 +473,8 @@ class ReplicaSession:
             leader, partition.settings.min_insync_replicas, partition.log, self.replica_id, offset
         )
         if fetching.is_withheld:
-            records, purged_to = EMPTY_SLICE, -1
+            records = EMPTY_SLICE
+            purged_to = -1
         else:
             records = partition.read_for_follower(offset, room, at_least_one=at_least_one)
         rate = None if partition.settings.leader_throttle is None else self._throttled_rate(fetching)

@@ -56,7 +56,9 @@ class ReplyStream:
         """The time for the next call of `next_reply`, in monotonic seconds."""
         self._sessions = sessions
         self._lookup = lookup
-        self._max_bytes = self._partition_bytes = self._max_replies = 0
+        self._max_bytes = 0
+        self._partition_bytes = 0
+        self._max_replies = 0
         """The limits of the latest fetch. The fetch itself is not kept, since it may list all partitions."""
         self._reply_by = inf
         """The end of the wait of the fetches since the last reply."""
@@ -73,7 +75,8 @@ class ReplyStream:
 
     def receive(self, request: StreamFetch, now: float) -> ReplicaSession:
         """Take a fetch. Raises KafkaError, which ends the stream."""
-        session, in_flight = self.session, self._in_flight
+        session = self.session
+        in_flight = self._in_flight
         expected_id = NEW_SESSION if session is None else session.session_id
         if request.session_id != expected_id:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
@@ -81,13 +84,15 @@ class ReplyStream:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a fetch counts replies that were not sent")
         for _ in range(request.applied):
             self._bytes_in_flight -= in_flight.popleft()
-        self._max_bytes, self._max_replies = request.max_bytes, request.max_replies
+        self._max_bytes = request.max_bytes
+        self._max_replies = request.max_replies
         self._partition_bytes = request.partition_bytes
         reply_by = now + request.wait_ms / 1000
         self._reply_by = min(self._reply_by, reply_by)
         if self._usual_reply_by == inf:
             self._usual_reply_by = now + self._usual_wait
-        session = self.session = self._sessions.receive(request, self._lookup, now)
+        session = self._sessions.receive(request, self._lookup, now)
+        self.session = session
         if self._backlog.in_flight:
             self._backlog.note_applied(self._replies - len(in_flight), now)
             session.is_link_full = self._backlog.is_full
@@ -136,12 +141,15 @@ class ReplyStream:
         if is_mostly_backlog:
             self._backlog.note_sent(self._replies, now)
             session.is_link_full = self._backlog.is_full
-        self._reply_by = self._usual_reply_by = inf
+        self._reply_by = inf
+        self._usual_reply_by = inf
         session.is_resting = False
         if session.has_news:  # the reply was full
-            self._drained_at, self.wake_at = -inf, now
+            self._drained_at = -inf
+            self.wake_at = now
         else:
-            self._drained_at, self.wake_at = now, inf
+            self._drained_at = now
+            self.wake_at = inf
         return collected
 
     def _has_room(self) -> bool:

@@ -51,7 +51,9 @@ class ByteBudget:
     def __init__(self) -> None:
         self._rate = -1
         self._balance = 0.0
-        self._refilled_at = self._last_resumption = self._last_reply_seconds = 0.0
+        self._refilled_at = 0.0
+        self._last_resumption = 0.0
+        self._last_reply_seconds = 0.0
 
     def is_overdrawn(self, rate: int, now: float) -> bool:
         """Whether throttled replicas must pause."""
@@ -76,7 +78,9 @@ class ByteBudget:
     def spend(self, size: int, rate: int, now: float) -> None:
         """Charge bytes that were copied."""
         if rate != self._rate:
-            self._rate, self._balance, self._refilled_at = rate, 0.0, now
+            self._rate = rate
+            self._balance = 0.0
+            self._refilled_at = now
         elif now > self._refilled_at:
             self._balance = min(rate * BURST, self._balance + rate * (now - self._refilled_at))
             self._refilled_at = now

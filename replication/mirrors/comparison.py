@@ -63,7 +63,8 @@ def are_equal(ours: BatchHeader, theirs: BatchHeader) -> bool | None:
         return None
     if _identity(ours) != _identity(theirs):
         return False
-    our_checksum, their_checksum = comparable_checksum(ours), comparable_checksum(theirs)
+    our_checksum = comparable_checksum(ours)
+    their_checksum = comparable_checksum(theirs)
     if our_checksum is None or their_checksum is None:
         return None
     if ours.is_transactional == theirs.is_transactional:

@@ -69,7 +69,8 @@ def _adopt_promoted_range(replica: LocalReplica, image: PartitionImage) -> bool:
     Returns False if a busy log has put that off. An elected replica waits for a queued log start anyway.
     """
     is_elected = image.leader == replica.local_id and not isinstance(replica.role, LeaderRole)
-    start, log = promoted_start(replica.settings, replica.index), replica.log
+    start = promoted_start(replica.settings, replica.index)
+    log = replica.log
     if not is_elected:
         return True
     end = start_of_late_copies(replica.settings, replica.index, log)

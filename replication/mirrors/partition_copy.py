@@ -139,7 +139,8 @@ class PartitionCopy:
     def position(self, now: float) -> SourcePosition | None:
         """The position to fetch from, or None while the copy must wait."""
         if self.failure is ProblemKind.MISSED_TOMBSTONES and self._has_noted_missed_tombstones:
-            self.failure = self.problem = None
+            self.failure = None
+            self.problem = None
         if self.failure is not None or now < self._retry_at or not self.is_current:
             return None
         if self.replica.log.busy_for_appends() is not None:  # the log end may be about to move
@@ -194,7 +195,8 @@ class PartitionCopy:
 
     def compare_again(self) -> None:
         """Compare again, because another leader or process may answer for the source."""
-        self._position, self.is_compared = None, False
+        self._position = None
+        self.is_compared = False
 
     def interrupt(self, kind: ProblemKind, detail: str, now: float) -> None:
         """Note a failed fetch. A failover of the source is no problem, unless it lasts."""
@@ -224,7 +226,8 @@ class PartitionCopy:
         else:
             self.compare_again()
             if not has_start_moved:  # the source does not know the epoch, so the checksum must decide
-                self._source_epoch, self._retry_at = None, now + RETRY_AFTER
+                self._source_epoch = None
+                self._retry_at = now + RETRY_AFTER
 
     def _note_copy_is_ahead(self, now: float) -> None:
         detail = (
@@ -235,7 +238,9 @@ class PartitionCopy:
     def _note_range(self, start: int, end: int, now: float) -> None:
         if end != self._source_end:
             self._source_end_since = now
-        self._source_start, self._source_end, self._asked_end = start, end, -1
+        self._source_start = start
+        self._source_end = end
+        self._asked_end = -1
 
     # -- responses --------------------------------------------------------------------------------
 
@@ -287,7 +292,8 @@ class PartitionCopy:
                 return
             if is_equal:
                 self._source_epoch = _SourceEpoch(theirs.partition_leader_epoch, theirs.next_offset)
-            self._position, self.is_compared = self._position_at(end), True
+            self._position = self._position_at(end)
+            self.is_compared = True
 
     def _append_run(
         self, records: memoryview, source_end: int, now: float, now_ms: int
@@ -297,7 +303,8 @@ class PartitionCopy:
         run = _leading_run(records, source_end, allows_gaps=log.config.compacts)
         if not run:
             return 0
-        first, (last_at, last) = run[0][1], run[-1]
+        first = run[0][1]
+        (last_at, last) = run[-1]
         if first.base_offset < log.end_offset:
             if first.record_count:
                 self.fail(ProblemKind.DIVERGED)
@@ -318,7 +325,8 @@ class PartitionCopy:
         for at, header in run:
             stamp(batches, at, header.base_offset, self._role.epoch)
         yield from self._append(batches, now)
-        self._last, self._source_epoch = last, _SourceEpoch(last.partition_leader_epoch, last.next_offset)
+        self._last = last
+        self._source_epoch = _SourceEpoch(last.partition_leader_epoch, last.next_offset)
         self._position = self._position_at(log.end_offset)
         if may_lack_tombstones:
             self._on_compacted(self.replica, _missing_records(run, end_before))
@@ -403,7 +411,8 @@ class PartitionCopy:
 
     def answered(self, position: SourcePosition, now: float, now_ms: int) -> None:
         """Note that the source has answered the fetch at `position`, even if it had nothing to say."""
-        replica, log = self.replica, self.replica.log
+        replica = self.replica
+        log = self.replica.log
         if self._source_end is None or self._position is None or not self.is_current:
             return
         if self._source_end < log.end_offset:
@@ -412,7 +421,8 @@ class PartitionCopy:
         elif self.is_compared and not position.compares:
             self._failing_since = inf
             if self._source_end == log.end_offset:
-                self._complete_ms = self._has_tombstones_until_ms = now_ms
+                self._complete_ms = now_ms
+                self._has_tombstones_until_ms = now_ms
                 self.problem = None
             if log.start_offset < self._source_start <= replica.high_watermark:
                 self._delete_before(self._source_start)

@@ -72,7 +72,8 @@ def is_stop_replicated(replica: LocalReplica) -> bool:
     A transaction whose records the leader has deleted gets no marker. A successor that still had those
     records would keep the transaction open, and hold back `read_committed`.
     """
-    leader, log = replica.leads(), replica.log
+    leader = replica.leads()
+    log = replica.log
     starts = (follower.log_start for broker, follower in leader.followers.items() if broker in leader.maximal)
     has_start = not log.start_offset or all(start >= log.start_offset for start in starts)
     return has_start and replica.high_watermark == log.end_offset

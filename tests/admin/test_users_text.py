@@ -58,7 +58,8 @@ def test_in_the_log_of_a_node(caplog: pytest.LogCaptureFixture) -> None:
 
 def test_in_errors_and_warnings_of_programs(monkeypatch: pytest.MonkeyPatch) -> None:
     assert_inert(complaint(ODD))
-    app, library = typer.Typer(), logging.Logger("library")
+    app = typer.Typer()
+    library = logging.Logger("library")
     app.command("warn")(lambda: library.warning("%s", ODD))
     monkeypatch.setattr(sys, "stderr", printed := io.StringIO())
     invoke(app, "program", [])

@@ -22,7 +22,8 @@ from metadata.records import (
 )
 from metadata.replay import replay
 
-TOPIC, BROKER = ConfigResourceType.TOPIC, ConfigResourceType.BROKER
+TOPIC = ConfigResourceType.TOPIC
+BROKER = ConfigResourceType.BROKER
 
 
 def image_with(*configs: tuple[ConfigResourceType, str, str, str]) -> MetadataImage:
@@ -79,7 +80,8 @@ def test_topics_with_equal_overrides_are_resolved_once() -> None:
     overrides = {"a": "500", "b": "600", "c": "500"}
     records = [TopicRecord(name, UUID(int=ord(name))) for name in overrides]
     records += [ConfigRecord(TOPIC, name, "segment.ms", value) for name, value in overrides.items()]
-    configuration, image = BrokerConfiguration(1, {}), replay(EMPTY_IMAGE, records, 0)
+    configuration = BrokerConfiguration(1, {})
+    image = replay(EMPTY_IMAGE, records, 0)
     a, b, c = (configuration.log_config(image, name) for name in overrides)
     assert a is c
     assert (a.segment_ms, b.segment_ms) == (500, 600)

@@ -14,7 +14,8 @@ SUBSCRIPTION = ConfigResource(ConfigResourceType.CLIENT_METRICS, "all")
 def test_a_cache_follows_the_configs_without_holding_them():
     configs = ConfigsImage({SUBSCRIPTION: {"metrics": "*"}})
     references = sys.getrefcount(configs)
-    subscriptions, queues = MetricsSubscriptions(), KnownShareSettings(lambda *_: ConfigLayers())
+    subscriptions = MetricsSubscriptions()
+    queues = KnownShareSettings(lambda *_: ConfigLayers())
     assert subscriptions.of(configs) == [{"metrics": "*"}]
     settings = queues.of(MetadataImage(configs=configs), "workers")
     assert queues.of(MetadataImage(configs=configs), "workers") is settings

@@ -27,7 +27,8 @@ async def bucket_cluster(directory: Path, brokers=1, settings=()):
 class BucketCluster(Side):
     def __init__(self, side: Side, folder: Path):
         super().__init__(side.nodes, side.client)
-        self.folder, self.url = folder, folder.as_uri()
+        self.folder = folder
+        self.url = folder.as_uri()
 
     async def status(self, broker=-1):
         return await until(lambda: self.call(DESCRIBE_BACKUPS, Nothing(), broker), despite=FAILED_REQUESTS)
@@ -46,6 +47,7 @@ class BucketCluster(Side):
 
     def catalog(self, point):
         path = next(self.folder.glob(f"{CATALOGS}/{point.number:012}-{point.time_ms}-*"))
-        name, data = f"{CATALOGS}/{path.name}", path.read_bytes()
+        name = f"{CATALOGS}/{path.name}"
+        data = path.read_bytes()
         base = base_of(name, data)
         return decode_catalog(name, data, (self.folder / base.object_name).read_bytes() if base else b"")

@@ -25,7 +25,9 @@ from chaos.judge.history import (
     Trimmed,
 )
 
-YES, NO, MAYBE = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.UNKNOWN
+YES = Outcome.ACKNOWLEDGED
+NO = Outcome.REFUSED
+MAYBE = Outcome.UNKNOWN
 
 
 def sent(
@@ -211,7 +213,8 @@ def test_an_unanswered_commit_may_be_resolved_later() -> None:
 
 def test_a_client_that_dies_during_its_request_leaves_an_undecided_commit_or_an_abort() -> None:
     history = [*stored(1, 0, transaction=7), *stored(2, 1, transaction=7)]
-    asked, gave_up = Ending("p", 0.0, 7, commit=True), Ending("p", 0.0, 7, commit=False)
+    asked = Ending("p", 0.0, 7, commit=True)
+    gave_up = Ending("p", 0.0, 7, commit=False)
     part = committed_only((0, 1)), read_back(3)
     assert found(history, asked, committed_only((0, 1), (1, 2)), read_back(3)) == {}
     assert found(history, asked, read_back(3)) == {}, "it may not have been committed"
@@ -234,7 +237,8 @@ def test_an_uncommitted_read() -> None:
 
 def test_an_uncommitted_read_of_another_is_known_if_the_request_is() -> None:
     history = stored(1, 0, transaction=7)
-    other, asked = committed_only((0, 1)), Ending("p", 0.0, 7, commit=True)
+    other = committed_only((0, 1))
+    asked = Ending("p", 0.0, 7, commit=True)
     assert found(history, asked, other, ended(7, True)) == {}
     assert found(history, other, ended(7, True)) == {}, "the request may have been on its way"
     assert found(history, other, asked, ended(7, True)) == {Anomaly.UNCOMMITTED_READ: 1}
@@ -365,10 +369,13 @@ def test_a_commit_that_overlaps_may_come_first_or_last() -> None:
 
 
 def test_a_transaction_takes_its_offsets_with_it() -> None:
-    first, second = commit(5, 1.0), commit(8, 2.0, transaction=7)
-    old, new = fetched(5, 4.0, 4.1), fetched(8, 4.0, 4.1)
+    first = commit(5, 1.0)
+    second = commit(8, 2.0, transaction=7)
+    old = fetched(5, 4.0, 4.1)
+    new = fetched(8, 4.0, 4.1)
     end = Ended("p", 3.0, 7, commit=True, outcome=YES)
-    abort, unknown = end._replace(commit=False), end._replace(outcome=MAYBE)
+    abort = end._replace(commit=False)
+    unknown = end._replace(outcome=MAYBE)
     lost = {Anomaly.LOST_COMMIT: 1}
     assert [found(first, second, end, new), found(first, second, end, old)] == [{}, lost]
     assert [found(first, second, abort, new), found(first, second, abort, old)] == [lost, {}]
@@ -376,8 +383,11 @@ def test_a_transaction_takes_its_offsets_with_it() -> None:
 
 
 def test_offsets_of_a_transaction_whose_client_died_before_the_response_may_hold() -> None:
-    first, second, asked = commit(5, 1.0), commit(8, 2.0, transaction=7), Ending("p", 3.0, 7, commit=True)
-    old, new = fetched(5, 4.0, 4.1), fetched(8, 4.0, 4.1)
+    first = commit(5, 1.0)
+    second = commit(8, 2.0, transaction=7)
+    asked = Ending("p", 3.0, 7, commit=True)
+    old = fetched(5, 4.0, 4.1)
+    new = fetched(8, 4.0, 4.1)
     lost = {Anomaly.LOST_COMMIT: 1}
     assert [found(first, second, asked, told) for told in (old, new)] == [{}, {}]
     assert found(first, second, new) == lost, "its commit was never asked for"

@@ -30,7 +30,9 @@ from chaos.judge.history import (
 )
 from tests.example_counts import scaled
 
-YES, NO, MAYBE = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.UNKNOWN
+YES = Outcome.ACKNOWLEDGED
+NO = Outcome.REFUSED
+MAYBE = Outcome.UNKNOWN
 PARTITIONS = [("t", 0), ("t", 1), ("copies", 0)]
 MARKER = -1
 
@@ -118,7 +120,8 @@ class Model:
         return record
 
     def plain(self) -> None:
-        client, partition = self.rng.choice(["a", "b"]), self.rng.choice(PARTITIONS[:2])
+        client = self.rng.choice(["a", "b"])
+        partition = self.rng.choice(PARTITIONS[:2])
         record = self.send(client, partition, None)
         outcome, stored = self.rng.choice(
             [(YES, True), (YES, True), (MAYBE, True), (MAYBE, False), (NO, False)]
@@ -135,7 +138,8 @@ class Model:
         self.events.append(Stored("batcher", self.at(), records, self.rng.choice([offsets[0], None])))
 
     def transactional(self) -> None:
-        client, partition = self.rng.choice(["x", "y"]), self.rng.choice(PARTITIONS[:2])
+        client = self.rng.choice(["x", "y"])
+        partition = self.rng.choice(PARTITIONS[:2])
         if client not in self.open:
             self.open[client] = len(self.decided)
             self.decided[self.open[client]] = None
@@ -217,7 +221,8 @@ class Model:
             self.events.append(Trimmed("admin", self.at(), *partition, log.start))
 
     def commit_offset(self) -> None:
-        offset, began = self.rng.randrange(100), self.at()
+        offset = self.rng.randrange(100)
+        began = self.at()
         outcome, done = self.rng.choice(
             [(YES, True), (YES, True), (MAYBE, True), (MAYBE, False), (NO, False)]
         )
@@ -231,7 +236,8 @@ class Model:
 
     def copy(self) -> None:
         """One transaction of the copier: from t-0, which it reads from its start, to copies-0."""
-        transaction = self.open["copier"] = len(self.decided)
+        transaction = len(self.decided)
+        self.open["copier"] = transaction
         self.decided[transaction] = None
         self.copier.positions["t", 0] = self.copied_to
         self.copier.assignment += 1
@@ -394,7 +400,9 @@ class Plant:
         self.read(earlier)
 
     def sends(self, transaction: int | None) -> None:
-        first, second, end = self.fresh("z", transaction), self.fresh("z", transaction), self.log.end
+        first = self.fresh("z", transaction)
+        second = self.fresh("z", transaction)
+        end = self.log.end
         self.late(Settled("z", 0.0, first, YES, end + 1), Settled("z", 0.0, second, YES, end))
         self.read((end, second), (end + 1, first))
 
@@ -405,7 +413,8 @@ class Plant:
         self.sends(transaction=None)
 
     def read_cycle(self) -> None:
-        length, end = self.rng.randrange(2, 5), self.log.end
+        length = self.rng.randrange(2, 5)
+        end = self.log.end
         names = [f"round {number}" for number in range(length)]
         records = [self.fresh(name, 10**6 + number) for number, name in enumerate(names)]
         for number, name in enumerate(names):
@@ -430,7 +439,8 @@ class Plant:
             and self.model.decided[event.transaction]
         ]
         original = self.one([copy for copy in copies if copy is not None])
-        self.partition, self.log = ("copies", 0), self.model.logs["copies", 0]
+        self.partition = ("copies", 0)
+        self.log = self.model.logs["copies", 0]
         again = self.fresh("copier", 10**6, original)
         self.late(Ended("copier", 0.0, 10**6, True, YES))
         self.read((self.log.end + 3, again), committed_only=True)

@@ -95,10 +95,12 @@ async def test_a_coordinator_without_its_lease_misses_no_deleted_topic(sim: Appl
             await anext(records)
             await records.commit()
     process = sim._machines[sim.image.topics.by_name[CONSUMER_OFFSETS].partitions[0].leader].process
-    broker, runtime = process.broker, process.broker.groups.runtime
+    broker = process.broker
+    runtime = process.broker.groups.runtime
     assert list(runtime.shard(0).offsets.of("g"))
     lease = broker._liveness.lease
-    applied_offset, lease._applied_offset = lease._applied_offset, lambda: 0  # always behind the controller
+    applied_offset = lease._applied_offset
+    lease._applied_offset = lambda: 0  # always behind the controller
     await sim.elapse(2 * SESSION)
     shares = broker.context.shares._coordinator.runtime
     now = runtime._context.clock.monotonic()
@@ -127,8 +129,10 @@ async def test_a_jump_of_the_clock_expires_no_offset_and_no_transactional_id(sim
         broker = sim._machines[1].process.broker
         return [each.log.end_offset for each in broker.replicas if each.topic != "t"]
 
-    before, machine = ends(), sim._machines[1]
-    machine.clock.skew_ms = jump_ms = 30 * 86_400_000
+    before = ends()
+    machine = sim._machines[1]
+    jump_ms = 30 * 86_400_000
+    machine.clock.skew_ms = jump_ms
     await sim.elapse(5)
     assert ends() == before
     machine.process.broker._base.directories.expiry.accept(jump_ms)

@@ -33,7 +33,8 @@ class Latecomer(Worker):
         queue = cluster.witness.queue
         leader = (await cluster.leader(queue.topic, 0)).node_id
         place = PartitionId(UUID(bytes=cluster.topics[queue.topic].topic_id), 0)
-        tap, requests = await cluster.tap(leader, "late"), SessionRequests(queue.group, "late", 1 << 20)
+        tap = await cluster.tap(leader, "late")
+        requests = SessionRequests(queue.group, "late", 1 << 20)
 
         def fetch(wait: float):
             return tap.send(ApiKey.SHARE_FETCH, requests.fetch({place: None}, Ask(records=1, wait=wait), {}))
@@ -64,7 +65,8 @@ def anomalies() -> set[Anomaly]:
         machine.start()
     history._await("the cluster does not come up", 30.0, history._serves)
     history._create_queue()
-    writer, latecomer = TaskWriter(history._context, 0), Latecomer(history._context, 1)
+    writer = TaskWriter(history._context, 0)
+    latecomer = Latecomer(history._context, 1)
     writer.start()
     history._run_for(8.0)
     writer.stop()

@@ -168,8 +168,10 @@ def written(path: Path, *events: Event) -> Path:
 
 
 def test_the_command_judges(tmp_path: Path) -> None:
-    sent, settled = Sent("p", 0.0, 1, "t", 0, 7), Settled("p", 0.0, 1, Outcome.ACKNOWLEDGED, 0)
-    read, end = Polled("c", 0.0, 0, (Read("t", 0, 0, 1),)), ReadBack("c", 0.0, "t", 0, 1)
+    sent = Sent("p", 0.0, 1, "t", 0, 7)
+    settled = Settled("p", 0.0, 1, Outcome.ACKNOWLEDGED, 0)
+    read = Polled("c", 0.0, 0, (Read("t", 0, 0, 1),))
+    end = ReadBack("c", 0.0, "t", 0, 1)
     status, output = judged(written(tmp_path / "good", sent, settled, read, end))
     assert status == 0
     assert output.startswith("sent 1 acknowledged 1 refused 0 read 1")
@@ -199,6 +201,7 @@ def test_the_command_refuses_what_is_no_history(tmp_path: Path) -> None:
 
 def test_names_in_a_history_stay_text(tmp_path: Path) -> None:
     topic = "[/]\x1b[8m"
-    sent, settled = Sent("p", 0.0, 1, topic, 0, 7), Settled("p", 0.0, 1, Outcome.ACKNOWLEDGED, 0)
+    sent = Sent("p", 0.0, 1, topic, 0, 7)
+    settled = Settled("p", 0.0, 1, Outcome.ACKNOWLEDGED, 0)
     status, output = judged(written(tmp_path / "odd", sent, settled, ReadBack("c", 0.0, topic, 0, 1)))
     assert (status, r"[/]\x1b[8m" in output, "\x1b" in output) == (1, True, False)

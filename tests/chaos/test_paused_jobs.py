@@ -17,7 +17,8 @@ NAMES = ("a", "b", "c")
 
 def names_seen_beside_a_job(seed: int, *, crashes: bool) -> list[tuple[str, ...]]:
     """The files that an event loop finds while a job creates three, and at last after the job."""
-    simulator, rng = Simulator(), random.Random(seed)
+    simulator = Simulator()
+    rng = random.Random(seed)
     storage = PowerLossStorage(rng)
     storage.make_directory("data/t-0")
     disk = SimulatedDisk(simulator, rng, storage, DiskConditions())

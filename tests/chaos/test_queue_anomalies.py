@@ -103,7 +103,8 @@ def test_a_dead_letter_needs_a_rejection_or_the_last_delivery() -> None:
 
 
 def test_a_dead_letter_keeps_key_value_and_headers() -> None:
-    value, added = encode_value(7, "p", b"k"), [("__dlq.errors.offset", b"0")]
+    value = encode_value(7, "p", b"k")
+    added = [("__dlq.errors.offset", b"0")]
     assert task_of(b"k", value, headers_of(7) + added) == 7
     assert task_of(b"k", value, added) == ALTERED
     assert task_of(None, value, headers_of(7)) == ALTERED
@@ -142,7 +143,8 @@ def test_compaction_takes_only_an_aborted_task_from_its_queue(
 
 
 def test_a_group_that_starts_at_the_end_owes_the_records_from_its_first_start_on() -> None:
-    latest, second = QUEUE._replace(from_first=False), sent(1)
+    latest = QUEUE._replace(from_first=False)
+    second = sent(1)
     assert found(second, StartFetched("a", 1, "q", 0, 2), DRAINED, queue=latest) == {}
     for proof in (StartFetched("a", 1, "q", 0, 1), got("a", 1, offset=1)):
         skipped = found(second, proof, StartFetched("a", 5, "q", 0, 2), DRAINED, queue=latest)
@@ -150,7 +152,8 @@ def test_a_group_that_starts_at_the_end_owes_the_records_from_its_first_start_on
 
 
 def test_no_later_fetch_gets_a_record_below_the_start_offset() -> None:
-    passed, outdated = StartFetched("a", 2, "q", 0, 1), StartFetched("a", 3, "q", 0, 0)
+    passed = StartFetched("a", 2, "q", 0, 1)
+    outdated = StartFetched("a", 3, "q", 0, 0)
     assert found(passed, outdated, got("b", 4)) == {Anomaly.START_WENT_BACK: 1}
     assert found(passed, outdated, got("b", 4, took=3)) == {}
 
@@ -160,7 +163,8 @@ def test_no_later_fetch_gets_a_record_below_the_start_offset() -> None:
 
 @pytest.mark.parametrize("verdict", [ACCEPT, REJECT])
 def test_only_a_confirmed_end_forbids_a_return(verdict: Verdict) -> None:
-    first, again = got("a", 1), got("b", 5, broker=2)
+    first = got("a", 1)
+    again = got("b", 5, broker=2)
     assert found(first, says("a", 2, verdict, CONFIRMED), again) == {Anomaly.RETURNED_TASK: 1}
     assert found(first, says("a", 2, verdict, UNKNOWN), again) == {}
     assert found(first, says("a", 2, verdict, CONFIRMED), got("b", 5, broker=2, took=4.5)) == {}
@@ -199,7 +203,8 @@ def test_a_confirmed_renewal_prolongs_a_lock(renewal: Outcome, expected: dict[An
 
 
 def test_a_confirmation_proves_a_lock_unless_the_record_was_finished() -> None:
-    both, late = [got("a", 1), got("b", 12, 2)], says("a", 20, ACCEPT, CONFIRMED)
+    both = [got("a", 1), got("b", 12, 2)]
+    late = says("a", 20, ACCEPT, CONFIRMED)
     assert found(both, late, DRAINED) == TWICE
     assert found(both, says("b", 13, ACCEPT, None), late, DRAINED) == {}
     assert found(both, late, dead_letter(3), DRAINED) == {}

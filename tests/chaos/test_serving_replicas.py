@@ -25,7 +25,8 @@ class Scene:
         self.busy: set[int] = {1, 2, 3}
         is_wanted = LogCleaner._is_wanted
         LogCleaner._is_wanted = lambda it, log: log.local_id not in self.busy and is_wanted(it, log)
-        cluster = self.cluster = scripted_cluster(SETTINGS | CLEANER, brokers=3)
+        cluster = scripted_cluster(SETTINGS | CLEANER, brokers=3)
+        self.cluster = cluster
         configs = {"cleanup.policy": "compact", "max.compaction.lag.ms": "100", "retention.ms": "-1"}
         create(cluster, TOPIC, factor=factor, configs=configs | {"min.insync.replicas": str(min_isr)})
         write(cluster, TOPIC, (b"person", SECRET), (b"person", None))

@@ -33,7 +33,8 @@ from tests.chaos.watched_storage import WatchedStorage, syncs_while_serving
 
 pytestmark = pytest.mark.cluster
 
-TOPIC, BROKERS = "flushed", (1, 2, 3)
+TOPIC = "flushed"
+BROKERS = (1, 2, 3)
 SHAPE = {"brokers": 3, "controllers": 1, "rare_clients": ()}
 
 
@@ -51,7 +52,8 @@ class Site(ClusterHistory):
 
     def __init__(self) -> None:
         super().__init__(Plan(0, scenario=Scenario(SHAPE, {"every": {}})))
-        self._numbers, self._timestamps = count(), count(0, 1000)
+        self._numbers = count()
+        self._timestamps = count(0, 1000)
         self.start(*self._machines)
         self.operate(create)
 
@@ -84,11 +86,14 @@ class Site(ClusterHistory):
 
     def append(self, batches: int) -> None:
         self._run_for(1.0)  # the leader learns of its role
-        replica, machine = self.replica_on(self.leader), self._machines[self.leader]
+        replica = self.replica_on(self.leader)
+        machine = self._machines[self.leader]
         for _ in range(batches):
-            batch, end = build_batch([(next(self._timestamps), None, bytes(10))] * 2), replica.log.end_offset
+            batch = build_batch([(next(self._timestamps), None, bytes(10))] * 2)
+            end = replica.log.end_offset
             while replica.log.end_offset == end:  # a roll comes first
-                now, now_ms = machine.clock.monotonic(), machine.clock.wall_ms()
+                now = machine.clock.monotonic()
+                now_ms = machine.clock.wall_ms()
                 machine.process.loop.call_soon(replica.append, batch, 1, now, now_ms)
                 self._run_for(0.01)
 
@@ -210,7 +215,8 @@ def fail_over_beside_checkpoints() -> None:
     site.append(1)
     old = site.leader
     for each in BROKERS:
-        site._machines[each].storage.replaced_on_loop = site._machines[each].storage.named_on_loop = ()
+        site._machines[each].storage.replaced_on_loop = ()
+        site._machines[each].storage.named_on_loop = site._machines[each].storage.replaced_on_loop
     site._machines[old].crash(power_lost=False)
     site._await("no failover", 30.0, lambda: site.leader not in (old, -1))
     site._run_for(11.0)
@@ -258,7 +264,8 @@ def test_background_work_that_hangs_is_a_stall() -> None:
 
 def catch_up_over_many_rolls() -> None:
     site = Site()
-    away, received = site.leader % 3 + 1, []
+    away = site.leader % 3 + 1
+    received = []
     site._machines[away].crash(power_lost=False)
     site.append(8)
     apply_steps = ReplicaFetcher.apply_steps
@@ -282,7 +289,8 @@ def save_a_start_that_followers_learn_late() -> None:
     site = Site()
     site.append(2)
     site.all_logs("nothing is copied", lambda log: log.end_offset == 4)
-    replica, process = site.replica_on(site.leader), site._machines[site.leader].process
+    replica = site.replica_on(site.leader)
+    process = site._machines[site.leader].process
     saved: list[bool] = []
 
     async def save() -> None:
@@ -303,8 +311,10 @@ def save_a_start_without_a_link() -> None:
     site = Site()
     site.append(2)
     site.operate(partial(delete_records, site.leader, 2))
-    replica, process = site.replica_on(site.leader), site._machines[site.leader].process
-    starts, saved = process.broker.context.durable_starts, []
+    replica = site.replica_on(site.leader)
+    process = site._machines[site.leader].process
+    starts = process.broker.context.durable_starts
+    saved = []
 
     async def save() -> None:
         saved.append(await starts.save({replica: 2}, 0.0))

@@ -32,7 +32,8 @@ from tests.chaos.children import in_a_child
 
 pytestmark = pytest.mark.cluster
 
-TOPIC, BROKERS = "tasks", (1, 2, 3)
+TOPIC = "tasks"
+BROKERS = (1, 2, 3)
 EXPIRY = 4.0
 """Seconds in which all records expire, and each broker applies retention."""
 
@@ -125,7 +126,8 @@ async def configure(name: str, value: str, cluster: ClusterClient) -> None:
 
 
 def live_through_a_topics_life() -> None:
-    log, patches = BufferingHandler(10**6), pytest.MonkeyPatch()
+    log = BufferingHandler(10**6)
+    patches = pytest.MonkeyPatch()
     logging.getLogger("kraft.shares").addHandler(log)
     logging.getLogger("kraft.shares").setLevel(logging.WARNING)
     site = Site(Plan(0, scenario=scenarios.QUEUES))
@@ -180,7 +182,8 @@ def test_a_topic_keeps_unfinished_tasks_or_warns() -> None:
 
 
 def work_during_failovers(seed: int) -> None:
-    finished, write = [0], ShareStateShard.write
+    finished = [0]
+    write = ShareStateShard.write
 
     def noting(shard: ShareStateShard, name: bytes, change: PackedState, *now: float) -> object:
         finished.append(max(finished[-1], change.start_offset))

@@ -34,7 +34,8 @@ def certificate(
 def test_a_certificate_is_logged_once_a_day_and_at_its_end(caplog: pytest.LogCaptureFixture) -> None:
     in_use = [certificate("CN=a", 30.5), certificate("CN=a", 30.5, listener="NODE")]
     in_use += [certificate("CN=renewed", -5, "truststore"), certificate("CN=renewed", 900, "truststore")]
-    warnings, levels = ExpiryWarnings(lambda: in_use), []
+    warnings = ExpiryWarnings(lambda: in_use)
+    levels = []
     for days in (0, 1, 1.5, 2, 30.4, 30.6, 30.7):
         caplog.clear()
         warnings.check(NOW + timedelta(days=days))
@@ -56,7 +57,8 @@ def test_old_authorities_do_not_crowd_out_the_own_certificate(caplog: pytest.Log
 @pytest.mark.cluster
 async def test_a_running_node_warns_until_its_certificate_is_renewed(tmp_path: Path, monkeypatch) -> None:
     isolate(monkeypatch, tmp_path)
-    plan, folder = plan_cluster(1, 1, tmp_path), ("--dir", tmp_path / "certificates")
+    plan = plan_cluster(1, 1, tmp_path)
+    folder = ("--dir", tmp_path / "certificates")
 
     async def findings() -> dict[str, list[str]]:
         config = ("--command-config", tmp_path / "clients/admin.properties")

@@ -22,7 +22,9 @@ from tests.admin.support import CommandRunner
 
 cli = CommandRunner()
 FOLDER = Path("certificates")
-TRUST, NODE, CLIENT = FOLDER / "ca.pem", FOLDER / "nodes/b1.pem", FOLDER / "clients/ann.pem"
+TRUST = FOLDER / "ca.pem"
+NODE = FOLDER / "nodes/b1.pem"
+CLIENT = FOLDER / "clients/ann.pem"
 
 
 @pytest.fixture(autouse=True)
@@ -34,8 +36,10 @@ def made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def handshake(node: Path = NODE, client: Path = CLIENT, trust: Path = TRUST, host: str = "10.0.0.1") -> None:
     """A mutual handshake in memory. Raises ssl.SSLError."""
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    serving, calling = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    there = ssl.MemoryBIO()
+    back = ssl.MemoryBIO()
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    calling = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context, store in ((serving, node), (calling, client)):
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -104,11 +108,9 @@ def test_no_certificate_outlives_its_authority() -> None:
 
 
 def test_a_rollover_never_parts_the_files_of_two_successive_steps() -> None:
-    first_trust, first_client, first_key = (
-        copy_of(TRUST, "t1"),
-        copy_of(CLIENT, "c1"),
-        contents()[FOLDER / "ca.key"],
-    )
+    first_trust = copy_of(TRUST, "t1")
+    first_client = copy_of(CLIENT, "c1")
+    first_key = contents()[FOLDER / "ca.key"]
     for _ in range(2):  # a repeated step changes nothing
         cli("certificates rollover trust")
         assert TRUST.read_text().count("BEGIN") == 2

@@ -15,7 +15,8 @@ from kraft.client.cluster import CachedTopic, Partition
 
 Capture = pytest.CaptureFixture[str]
 NOW = 5_000_000
-ONE, TWO = RegisteredBroker(1, "one", 9092, "r1", False), RegisteredBroker(2, "two", 9092, None, False)
+ONE = RegisteredBroker(1, "one", 9092, "r1", False)
+TWO = RegisteredBroker(2, "two", 9092, None, False)
 
 
 def print_survey(survey: Survey, *, styled: bool = False) -> int:

@@ -44,7 +44,8 @@ class FakePartition:
         self.batches.append(bytes(batch))
         self.remembered.append((header.base_sequence, self.end))
         self.next_sequence = header.base_sequence + header.record_count
-        base, self.end = self.end, self.end + header.record_count
+        base = self.end
+        self.end = self.end + header.record_count
         return ErrorCode.NONE, base
 
     def lose(self, offset: int) -> None:
@@ -218,9 +219,11 @@ class FakeCluster:
     def _produced(self, node_id: int, data: Any) -> Any:
         partition = self.partitions[data.index]
         if self.failures:
-            code, base = self.failures.popleft(), -1
+            code = self.failures.popleft()
+            base = -1
         elif partition.leader != node_id:
-            code, base = ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
+            code = ErrorCode.NOT_LEADER_OR_FOLLOWER
+            base = -1
         else:
             code, base = partition.append(bytes(data.records))
         return messages.response_class(ApiKey.PRODUCE).TopicProduceResponse.PartitionProduceResponse(
@@ -268,7 +271,8 @@ class FakeCluster:
     def _fetched(self, node_id: int, asked: Any) -> Any:
         partition_class = messages.response_class(ApiKey.FETCH).FetchableTopicResponse.PartitionData
         partition = self.partitions[asked.partition]
-        code, data = ErrorCode.NONE, b""
+        code = ErrorCode.NONE
+        data = b""
         if self.failures:
             code = self.failures.popleft()
         elif partition.leader != node_id:

@@ -52,7 +52,8 @@ def batch_of(runs: list[Any], build: Any = build_batch) -> bytes:
 @given(runs=RUNS, change=st.sampled_from([{}, {"attributes": LOG_APPEND_TIME}, {"last_offset_delta": 999}]))
 def test_columns_equal_the_records(read_columns: Any, runs: list[Any], change: dict[str, int]) -> None:
     data = batch_of(runs)
-    header, payload = read_header(data)._replace(**change), data[BATCH_OVERHEAD:]
+    header = read_header(data)._replace(**change)
+    payload = data[BATCH_OVERHEAD:]
     expected = [(*each[:4], tuple(each.headers)) for each in parse_records(payload, header)]
     assert list(zip(*read_columns(memoryview(payload), header), strict=True)) == expected
     in_place = memoryview(data + data)[BATCH_OVERHEAD : len(data)]
@@ -81,7 +82,8 @@ def test_large_batches_are_found_in_their_response() -> None:
     values = [bytes([n]) * 70_000 for n in range(6)]
     codecs = [Compression.NONE, Compression.NONE, Compression.LZ4] * 2
     batches = [build_batch([(0, None, values[n])], base_offset=n, compression=codecs[n]) for n in range(6)]
-    packed, read = Packed(memoryview(b"".join([b"head", *batches]))[4:], None, 4), []
+    packed = Packed(memoryview(b"".join([b"head", *batches]))[4:], None, 4)
+    read = []
     while packed is not None:
         decoded, _, packed = unpack(packed, len(read), 1, committed_only=False, lazy=True)
         read += [record.value for record in decoded.records]
@@ -128,7 +130,8 @@ async def test_malformed_batch_fails_only_when_looked_at(fake: Any) -> None:
 @pytest.mark.parametrize(("buffer_bytes", "fetches"), [(1, 1), (10**6, 2)])
 async def test_full_buffer_stops_fetching(fake: Any, buffer_bytes: int, fetches: int) -> None:
     log = fake.partitions[0]
-    log.batches, log.end = [build_batch([(0, None, b"a")], base_offset=n) for n in range(9)], 9
+    log.batches = [build_batch([(0, None, b"a")], base_offset=n) for n in range(9)]
+    log.end = 9
     options = ConsumerOptions(buffer_bytes=buffer_bytes)
     async with (
         ClusterClient(fake.bootstrap) as cluster,

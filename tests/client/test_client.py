@@ -247,7 +247,8 @@ async def test_an_older_epoch_does_not_bring_an_old_leader_back(fake: Any) -> No
     async with ClusterClient(fake.bootstrap) as cluster:
         fake.move(0, leader=2)
         await cluster.refresh([TOPIC])
-        fake.partitions[0].epoch, fake.partitions[0].leader = 0, 1
+        fake.partitions[0].epoch = 0
+        fake.partitions[0].leader = 1
         await cluster.refresh([TOPIC])
         leader = cluster.known_leader(TOPIC, 0)
     assert leader == (2, 1)

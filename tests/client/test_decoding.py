@@ -39,7 +39,8 @@ def marker(offset: int, producer: int, kind: ControlType) -> bytes:
     position=st.integers(0, 10),
 )
 def test_only_what_was_committed_is_left(steps: list[tuple[int, str]], position: int) -> None:
-    data, offset = b"", 0
+    data = b""
+    offset = 0
     opened: dict[int, list[int]] = {}
     committed: list[int] = []
     aborted: list[tuple[int, int]] = []
@@ -61,10 +62,12 @@ def test_only_what_was_committed_is_left(steps: list[tuple[int, str]], position:
     decoded = decode(memoryview(data), position, aborted, committed_only=True)
     assert [record.offset for record in decoded.records] == sorted(o for o in committed if o >= position)
     assert decoded.next_offset == max(position, offset)
-    in_steps, rest = [], Packed(memoryview(data), aborted)
+    in_steps = []
+    rest = Packed(memoryview(data), aborted)
     while rest is not None:
         part, _, rest = unpack(rest, position, 1, committed_only=True, lazy=True)
-        in_steps, position = [*in_steps, *part.records], part.next_offset
+        in_steps = [*in_steps, *part.records]
+        position = part.next_offset
     assert (in_steps, position) == (decoded.records, decoded.next_offset)
     everything = decode(memoryview(data), 0, aborted, committed_only=False)
     assert len(everything.records) == sum(step == "write" for _, step in steps) * 2

@@ -15,7 +15,8 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 
 
 async def test_an_older_broker_is_asked_in_its_newest_version_of_api_versions(fake: Any) -> None:
-    respond, asked = fake.respond, []
+    respond = fake.respond
+    asked = []
     response = messages.response_class(ApiKey.API_VERSIONS)
     refusal = response(ErrorCode.UNSUPPORTED_VERSION, [response.ApiVersion(ApiKey.API_VERSIONS, 0, 3)])
 
@@ -50,7 +51,8 @@ async def test_a_lookup_gets_more_time_if_all_brokers_are_slow(fake: Any) -> Non
 
 
 async def test_a_new_topic_waits_for_the_deletion_of_its_predecessor(fake: Any) -> None:
-    create, codes = fake.create_topics, [ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.NONE]
+    create = fake.create_topics
+    codes = [ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.NONE]
 
     def create_later(node_id: int, request: Any) -> Any:
         response = create(node_id, request)

@@ -17,7 +17,8 @@ from kraft.client.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPart
 from kraft.client.consuming.offset_lookup import Found
 from tests.waiting import until
 
-FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)
+FIRST = TopicPartition("t", 0)
+SECOND = TopicPartition("t", 1)
 SIZE = 50_000
 
 
@@ -26,7 +27,8 @@ async def consumer(fake: Any) -> AsyncIterator[Consumer]:
     """One batch of either partition takes all room for decompressed records, and is buffered for FIRST."""
     for log in fake.partitions:
         batch = build_batch([(0, b"old", bytes(SIZE))], leader_epoch=0, compression=Compression.GZIP)
-        log.batches, log.end = [batch], 1
+        log.batches = [batch]
+        log.end = 1
     options = ConsumerOptions(buffer_bytes=2 * SIZE, reset=EARLIEST, max_wait=0.02)
     async with (
         asyncio.timeout(60),
@@ -62,7 +64,8 @@ async def test_the_packed_batches_of_a_replaced_leader_are_dropped(fake: Any, co
 
 
 async def test_a_held_partition_skips_nothing_during_a_lookup(fake: Any, consumer: Consumer) -> None:
-    fetcher, log = consumer.fetcher, fake.partitions[0]
+    fetcher = consumer.fetcher
+    log = fake.partitions[0]
 
     def move_and_hold(_: int, key: ApiKey) -> None:
         if key is ApiKey.METADATA and fetcher._tracked[FIRST].asking and not log.epoch:

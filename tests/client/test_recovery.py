@@ -117,11 +117,13 @@ async def test_poll_yields(cluster: ClusterClient) -> None:
 
 async def test_truncation_discards_buffered_records(fake: Any, cluster: ClusterClient) -> None:
     log = fake.partitions[0]
-    log.batches, log.end = [batch(0, b"kept", b"lost")], 2
+    log.batches = [batch(0, b"kept", b"lost")]
+    log.end = 2
     async with Consumer(cluster) as consumer:
         consumer.assign({FIRST: 0})
         assert await next_value(consumer) == b"kept"
-        log.batches, log.end = [batch(0, b"kept")], 1
+        log.batches = [batch(0, b"kept")]
+        log.end = 1
         fake.move(0, leader=2)
         async with IdempotentProducer(cluster) as producer:
             await producer.send(TOPIC, b"new", partition=0)

@@ -104,7 +104,8 @@ async def test_a_refusal_after_a_lost_response_has_an_unknown_outcome(fake: Any)
         if key is ApiKey.PRODUCE and not fake.swallow:
             fake.failures.append(ErrorCode.MESSAGE_TOO_LARGE)
 
-    fake.swallow, fake.before = 1, refuse_the_retry
+    fake.swallow = 1
+    fake.before = refuse_the_retry
     async with kraft.connect(fake.bootstrap) as k:
         with pytest.raises(kraft.OutcomeUnknownError, match="may be stored"):
             await k.topic("t").send_many([b"", b""], partition=0)
@@ -146,7 +147,8 @@ async def test_a_first_cancellation_during_the_last_flush_drops_nothing(fake: An
 
 
 async def test_send_many_frees_stored_records_while_one_partition_is_stuck(fake: Any) -> None:
-    value, held = bytes(20_000), []
+    value = bytes(20_000)
+    held = []
     stuck, working = (
         next(key for key in (b"a", b"b", b"d") if partition_for_key(key, 2) == n) for n in (0, 1)
     )

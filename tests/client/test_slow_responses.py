@@ -32,7 +32,8 @@ class Line(asyncio.Transport):
 @pytest.mark.parametrize("pieces", [0, 1, PIECES])
 def test_a_response_is_waited_for_as_long_as_more_of_it_arrives(pieces: int) -> None:
     simulator = Simulator()
-    line, connection = Line(simulator), Connection("reader")
+    line = Line(simulator)
+    connection = Connection("reader")
     connection.connection_made(line)
 
     def receive(data: bytes) -> None:

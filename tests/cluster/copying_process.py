@@ -88,7 +88,8 @@ class Copier:
         positions: dict[int, int] = {}
         self._producer.begin_transaction()
         for message in self._read:
-            partition, offset = message.partition(), message.offset()
+            partition = message.partition()
+            offset = message.offset()
             assert partition is not None
             assert offset is not None
             positions[partition] = offset + 1

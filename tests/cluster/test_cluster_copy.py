@@ -145,7 +145,8 @@ class StableOffsets:
         """Watch until cancelled."""
         while True:
             for partition in range(PARTITIONS):
-                stable, latest = await self._latest(partition, 1), await self._latest(partition, 0)
+                stable = await self._latest(partition, 1)
+                latest = await self._latest(partition, 0)
                 now = time.monotonic()
                 known, since = self._since.get(partition, (stable, now))
                 if stable != known or stable == latest:
@@ -238,7 +239,8 @@ async def watched(stable: StableOffsets) -> AsyncIterator[None]:
 
 async def test_a_copy_in_transactions_survives_kills_exactly_once(cluster: Any) -> None:
     rng = random.Random(SEED)
-    source, target = await cluster.create_topic(PARTITIONS), await cluster.create_topic(PARTITIONS)
+    source = await cluster.create_topic(PARTITIONS)
+    target = await cluster.create_topic(PARTITIONS)
     await asyncio.to_thread(fill, cluster.bootstrap, source)
     copying = Copying(cluster.bootstrap, source, target)
     stable = StableOffsets(cluster, target)

@@ -64,7 +64,8 @@ class ConfluentLoad:
             if sent - self.acknowledged >= 1000 or sent % 50 == 0:
                 self._producer.poll(0.01)
             if sent - self.acknowledged < 1000:
-                partition, key = sent % PARTITIONS, b"%d" % (sent % 7)
+                partition = sent % PARTITIONS
+                key = b"%d" % (sent % 7)
                 value = encode_value(self._history.sent(partition), "confluent", key, b"x" * 100)
                 self._producer.produce(
                     self._topic, value, key, partition=partition, on_delivery=self._delivered
@@ -110,7 +111,8 @@ async def test_twenty_kills_lose_nothing(
     cluster: Any, start_load: Callable[..., Any], read_back: Callable[..., Any]
 ) -> None:
     rng = random.Random(SEED)
-    ours, theirs = await cluster.create_topic(PARTITIONS), await cluster.create_topic(PARTITIONS)
+    ours = await cluster.create_topic(PARTITIONS)
+    theirs = await cluster.create_topic(PARTITIONS)
     load = start_load(ours, PARTITIONS)
     confluent = ConfluentLoad(cluster.bootstrap, theirs)
     sending = asyncio.create_task(asyncio.to_thread(confluent.run))

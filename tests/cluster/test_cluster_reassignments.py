@@ -118,7 +118,8 @@ async def test_a_broker_drops_what_it_no_longer_holds_and_a_move_is_given_up(clu
 
 
 async def test_preferred_leaders_are_elected_on_demand(cluster: Any) -> None:
-    preferred, unclean = 0, 1
+    preferred = 0
+    unclean = 1
     topic = await cluster.create_topic(1)
     wanted = (await cluster.topic(topic)).partitions[0].replicas[0]
     await cluster.nodes.processes[wanted].kill()

@@ -74,7 +74,8 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
         written = await fill(cluster, TOPIC)
         leader = await cluster.leader(TOPIC)
         (follower,) = set(plan.brokers) - {leader}
-        led, followed = segments(cluster, leader, TOPIC), segments(cluster, follower, TOPIC)
+        led = segments(cluster, leader, TOPIC)
+        followed = segments(cluster, follower, TOPIC)
 
         async def are_equal() -> bool:
             pairs = zip(led, followed, strict=True)
@@ -93,10 +94,12 @@ async def test_damage_heals_while_a_replica_is_intact_and_has_a_step_otherwise(
 
 
 async def test_a_coordinator_without_an_intact_replica_has_a_step(tmp_path: Path) -> None:
-    plan, settings = plan_cluster(1, 1, tmp_path), SETTINGS | {"offsets.topic.num.partitions": "1"}
+    plan = plan_cluster(1, 1, tmp_path)
+    settings = SETTINGS | {"offsets.topic.num.partitions": "1"}
     async with forked_cluster(plan, settings) as nodes, ClusterClient(plan.bootstrap, PATIENT) as client:
         await nodes.start(PATIENCE)
-        cluster, (broker,) = SmallCluster(nodes, client), plan.brokers
+        cluster = SmallCluster(nodes, client)
+        (broker,) = plan.brokers
         commit = f"groups reset accounting --topic {TOPIC} --to beginning --execute"
         await cluster.kraft(f"topics create {TOPIC} -p 1")
         await cluster.kraft(commit)

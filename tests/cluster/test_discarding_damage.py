@@ -63,7 +63,8 @@ async def have_all(cluster):
 
 
 def corrupt(segment, offsets):
-    data, position = bytearray(segment.read_bytes()), 0
+    data = bytearray(segment.read_bytes())
+    position = 0
     while position < len(data):
         offset, length = struct.unpack_from(">qi", data, position)
         position += 12 + length

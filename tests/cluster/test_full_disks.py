@@ -167,7 +167,8 @@ async def test_a_node_that_fills_its_own_disk_refuses_records_until_a_topic_is_t
 
 async def test_a_node_without_a_free_byte_commits_restarts_and_deletes(tmp_path: Path) -> None:
     async with small_cluster(tmp_path, 1) as cluster:
-        process, writer = cluster.nodes.processes[1], producer(cluster, **{"transactional.id": "open"})
+        process = cluster.nodes.processes[1]
+        writer = producer(cluster, **{"transactional.id": "open"})
         await cluster.kraft("topics create kept")
         await cluster.kraft("topics create big")
         for _ in range(24):
@@ -212,7 +213,8 @@ async def test_replicas_of_a_new_topic_wait_for_space(tmp_path: Path) -> None:
 
 async def test_partitions_go_on_without_one_full_broker_and_wait_while_all_are_full(tmp_path: Path) -> None:
     async with small_cluster(tmp_path, 3) as cluster:
-        topic, writer = await cluster.create_topic(3), producer(cluster)
+        topic = await cluster.create_topic(3)
+        writer = producer(cluster)
         await cluster.take_last_byte(1)
         for partition in range(3):  # broker 1 leads one of them, and follows two
             await asyncio.to_thread(write, writer, topic, b"first", partition=partition)

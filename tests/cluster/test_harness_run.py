@@ -210,7 +210,8 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 @pytest.mark.linux
 async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_path: Path) -> None:
-    scratch, out = tmp_path / "scratch", tmp_path / "out"
+    scratch = tmp_path / "scratch"
+    out = tmp_path / "out"
     scratch.mkdir()
     terminal = Terminal()
     with contextlib.closing(terminal):
@@ -235,7 +236,8 @@ async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_p
 @pytest.mark.linux
 async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_path: Path) -> None:
     """Interrupts from the start of the first process until the report exists."""
-    scratch, out = tmp_path / "scratch", tmp_path / "out"
+    scratch = tmp_path / "scratch"
+    out = tmp_path / "out"
     scratch.mkdir()
     process = await asyncio.create_subprocess_exec(
         *command(*SMALL, "--out", str(out)),
@@ -265,7 +267,8 @@ def python_path(directory: Path, program: str) -> str:
 
 @pytest.mark.linux
 async def test_a_node_that_does_not_come_up_again_is_named(tmp_path: Path) -> None:
-    scratch, out = tmp_path / "scratch", tmp_path / "out"
+    scratch = tmp_path / "scratch"
+    out = tmp_path / "out"
     scratch.mkdir()
     path = python_path(tmp_path / "site", BROKEN_IN_THE_MIDDLE)
     status, output = await run(*SMALL, "--out", str(out), tmp_path=scratch, PYTHONPATH=path)
@@ -318,7 +321,8 @@ os.execv(sys.argv[1], sys.argv[1:])
 
 @pytest.mark.linux
 async def test_without_a_free_port_it_ends_with_a_line_and_a_report(tmp_path: Path) -> None:
-    scratch, out = tmp_path / "scratch", tmp_path / "out"
+    scratch = tmp_path / "scratch"
+    out = tmp_path / "out"
     scratch.mkdir()
     wanted = command("--nodes", "3+3", "--nemesis", "kill", "--seed", "1", "--out", str(out))
     process = await asyncio.create_subprocess_exec(

@@ -28,7 +28,8 @@ from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.xdist_group("racks"), pytest.mark.asyncio(loop_scope="module")]
 
-LEADER, FOLLOWER = 1, 2
+LEADER = 1
+FOLLOWER = 2
 SETTINGS = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
 
 

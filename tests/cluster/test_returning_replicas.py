@@ -78,7 +78,8 @@ def commit(producer: confluent.Producer, topics: list[str], **values: bytes | No
 async def test_a_replica_that_was_down_or_drained_shows_no_deleted_or_aborted_record(
     own: ObservedCluster,
 ) -> None:
-    topics, away = ["down", "drained"], own.nodes.processes[3]
+    topics = ["down", "drained"]
+    away = own.nodes.processes[3]
     for topic in topics:
         await create(own, topic, [1, 2, 3], {"cleanup.policy": "compact", "min.insync.replicas": "2"})
     producer = confluent.Producer({"bootstrap.servers": own.bootstrap, "transactional.id": "t"})

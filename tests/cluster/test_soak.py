@@ -45,7 +45,8 @@ if "--node-id" in sys.orig_argv and "broker" in sys.orig_argv:
 
 def test_a_short_soak_churns_every_kind_and_finds_the_planted_leaks(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(LEAKS)
-    scratch, out = tmp_path / "scratch", tmp_path / "out"
+    scratch = tmp_path / "scratch"
+    out = tmp_path / "out"
     scratch.mkdir()
     options = ["--soak", "--nodes", "1+2", "--for", "1m", "--seed", "1", "--out", str(out)]
     finished = subprocess.run(

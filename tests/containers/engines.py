@@ -103,7 +103,8 @@ def rig_engine(folder: Path, image: str) -> Iterator[Engine]:
     at_folder = ("env", f"RIG={folder}")
     box = (*at_folder, str(RIG_SCRIPTS / "box.sh"))
     subprocess.run([*at_folder, RIG_SCRIPTS / "prepare.sh"], cwd=CHECKOUT, check=True)
-    shared, source = folder / "srv/shared", folder / "srv/source"
+    shared = folder / "srv/shared"
+    source = folder / "srv/source"
     engine = Engine("podman", ("docker-compose",), "python3", shared, source, image, (*box, "run"))
     with contextlib.ExitStack() as stack:
         if subprocess.call([*box, "is-up"]):

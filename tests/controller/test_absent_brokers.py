@@ -25,7 +25,8 @@ async def test_each_long_absence_of_a_broker_with_replicas_has_one_warning(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     quorum, node = await with_broker()
-    service, clock = node.service, VirtualClock(quorum.queue)
+    service = node.service
+    clock = VirtualClock(quorum.queue)
     voters = VoterManager(node.driver, service, clock.monotonic)
     pilot = Autopilot(service, voters, ControllerConfig(CLUSTER), clock)
     service.observe(pilot.state_changed)

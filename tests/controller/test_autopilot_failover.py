@@ -18,7 +18,8 @@ from tests.controller.test_controller_service import CLUSTER, Quorum, VirtualClo
 
 async def test_a_new_active_controller_goes_on_with_the_timer_of_a_dead_broker() -> None:
     quorum = Quorum()
-    clock, pilots = VirtualClock(quorum.queue), {}
+    clock = VirtualClock(quorum.queue)
+    pilots = {}
     for node in quorum.nodes:
         voters = VoterManager(node.driver, node.service, clock.monotonic)
         pilots[node] = Autopilot(node.service, voters, ControllerConfig(CLUSTER), clock)

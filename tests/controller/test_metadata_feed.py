@@ -121,7 +121,9 @@ async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics(mo
     quorum, node = await with_broker()
     follower = Follower()
     feed = MetadataFeed({}, follower, lambda: None, on_leader=lambda leader_id: None)
-    images, threads, load = [], [], feed._loader.load_snapshot
+    images = []
+    threads = []
+    load = feed._loader.load_snapshot
 
     def load_and_note_thread(*arguments: Any) -> Any:
         threads.append(threading.current_thread())
@@ -130,7 +132,8 @@ async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics(mo
     monkeypatch.setattr(feed._loader, "load_snapshot", load_and_note_thread)
     for name in ("old", "new"):
         await quorum.reply_of(node.service.execute(CreateTopics((NewTopic(name, 1, 1),))))
-        snapshot, next_offset = node.service.take_snapshot()(), node.service.image.next_offset
+        snapshot = node.service.take_snapshot()()
+        next_offset = node.service.image.next_offset
         await feed._take({"snapshot": snapshot, "next_offset": next_offset, "more": False})
         assert threads.pop() is not threading.current_thread()
         images.append(feed._loader.image)
@@ -186,7 +189,8 @@ async def test_a_broker_takes_nothing_from_a_controller_of_another_cluster(is_ow
     doubts: list[str] = []
     controller: Any = Controller(await items_of(node))
     controller.distrust = doubts.append
-    follower, leaders = Follower(), list[int | None]()
+    follower = Follower()
+    leaders = list[int | None]()
     own = node.service.image.metadata_id if is_own else UUID(int=7)
     await MetadataFeed({}, follower, lambda: own, leaders.append)._follow(controller)
     assert (bool(follower.images), bool(leaders), not doubts) == (is_own, is_own, is_own)
@@ -213,7 +217,8 @@ class Silent:
 
 async def test_a_broker_leaves_a_controller_for_the_active_one() -> None:
     """The current controller may be disconnected from the quorum and never get updates."""
-    standby, active = Silent(1), Silent(2)
+    standby = Silent(1)
+    active = Silent(2)
     feed = MetadataFeed({1: standby, 2: active}, Follower(), lambda: None, on_leader=lambda leader_id: None)  # type: ignore[dict-item]
     following = asyncio.create_task(feed.run())
     async with asyncio.timeout(10):

@@ -53,7 +53,8 @@ async def test_heartbeats_are_served_while_too_many_commands_are_in_flight(
 ) -> None:
     monkeypatch.setattr(service_module, "MAX_BYTES_IN_FLIGHT", 100)
     quorum, node = await with_broker()
-    first, refused = node.service.execute(create("orders")), node.service.execute(create("invoices"))
+    first = node.service.execute(create("orders"))
+    refused = node.service.execute(create("invoices"))
     heartbeat = BrokerHeartbeat(1, node.service.image.brokers[1].epoch, node.service.image.offset)
     accepted = node.service.execute(heartbeat)
     with pytest.raises(KafkaError) as refusal:

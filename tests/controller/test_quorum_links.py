@@ -38,7 +38,8 @@ async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -
     def link(name: str) -> Link:
         return Link(PeerSession(name.encode(), b"", Identity(2, "a-cluster")), lambda: closed.append(name))
 
-    old, new = link("old"), link("new")
+    old = link("old")
+    new = link("new")
     for number, each in enumerate((old, new, old, new)):
         handlers.notifications[RAFT](each, {"number": number})
     assert [message["number"] for message in received] == [0, 1, 3]
@@ -59,7 +60,8 @@ async def test_a_second_process_with_the_same_vote_is_ignored_while_the_first_is
         identity = Identity(2, "a-cluster", "controller", name)
         return Link(PeerSession(name.encode(), b"", identity), lambda: closed.append(name))
 
-    original, copy = link("original"), link("copy")
+    original = link("original")
+    copy = link("copy")
     for number, each in enumerate((original, copy, original, copy)):
         handlers.notifications[RAFT](each, {"number": number})
     assert [message["number"] for message in received] == [0, 2]

@@ -35,7 +35,8 @@ from tests.controller.test_controller_service import (
 )
 from tests.waiting import until
 
-FIRST, SECOND = CommandId(1, "0a", 0), CommandId(1, "0a", 1)
+FIRST = CommandId(1, "0a", 0)
+SECOND = CommandId(1, "0a", 1)
 NAMES = tuple(f"t{number}" for number in range(2 * ITEMS_PER_STEP + 1))
 CREATE_ALL = CreateTopics(tuple(NewTopic(name, 1, 1) for name in NAMES))
 LONG_COMMANDS = (
@@ -144,7 +145,8 @@ async def test_a_command_survives_the_loss_of_its_link(command: CreateTopics) ->
 
 
 def test_an_outcome_is_forgotten_when_no_sender_repeats_it_any_more() -> None:
-    outcomes, command_id = repeats.Outcomes(), CommandId(1, "incarnation", 0)
+    outcomes = repeats.Outcomes()
+    command_id = CommandId(1, "incarnation", 0)
     outcomes.on_committed([encode_record(NoOpRecord(CommandOutcome(command_id, b"reply")))], now=0.0)
     kept = []
     for now in (repeats.KEPT_FOR - 1, repeats.KEPT_FOR):

@@ -19,7 +19,8 @@ from tests.controller.test_controller_service import (
 )
 
 CONFIG = ControllerConfig(CLUSTER)
-DEAD, ALIVE = 11, 12
+DEAD = 11
+ALIVE = 12
 
 
 class Standby:

@@ -115,11 +115,13 @@ async def test_a_checkpoint_gives_the_state_of_a_full_replay(
 ) -> None:
     rng = random.Random(seed)
     groups = Coordinator(make_replica("internal", config=CONFIG), clock, group_shard, CheckpointPolicy(5))
-    log, shortened = groups.replica.partition.log, 0
+    log = groups.replica.partition.log
+    shortened = 0
     with running(groups):
         await groups.lead()
         for number in range(150):
-            group, producer = rng.choice(GROUPS), TransactionOwner(rng.randrange(3), 0)
+            group = rng.choice(GROUPS)
+            producer = TransactionOwner(rng.randrange(3), 0)
             match rng.randrange(12):
                 case 0 | 1:
                     await commit(groups, group, number)
@@ -140,7 +142,8 @@ async def test_a_checkpoint_gives_the_state_of_a_full_replay(
                     log.truncate_to(max(log.end_offset - rng.randrange(8), 0))
                     groups.replica.partition.high_watermark = log.end_offset
                     await groups.move()
-            fast, whole = load(groups), load(groups, whole=True)
+            fast = load(groups)
+            whole = load(groups, whole=True)
             assert offsets_of(fast.shard) == offsets_of(whole.shard) == offsets_of(groups.runtime.shard(0))
             assert fast.live.offsets() == whole.live.offsets()
             shortened += fast.live.written < whole.live.written
@@ -164,7 +167,8 @@ async def test_an_offset_with_its_own_expiry_keeps_its_topic_id(make_replica: An
 
 
 async def test_a_checkpoint_waits_for_enough_replicas_and_reads_go_on(make_replica: Any, clock: Any) -> None:
-    replica, is_allowed = make_replica("internal", replicas=2, min_isr=2), False
+    replica = make_replica("internal", replicas=2, min_isr=2)
+    is_allowed = False
     groups = Coordinator(replica, clock, group_shard, CheckpointPolicy(1, lambda: is_allowed))
     with running(groups):
         await groups.lead()

@@ -15,7 +15,8 @@ PARTITIONS = frozenset({("orders", 0)})
 
 
 def shard_with_transaction(*, is_prepared):
-    shard, producer = TransactionShard(TransactionSettings(), 0), TransactionOwner(7, 0)
+    shard = TransactionShard(TransactionSettings(), 0)
+    producer = TransactionOwner(7, 0)
 
     def take(decision):
         for record in decision.records:
@@ -68,7 +69,8 @@ def test_a_target_has_an_epoch_of_its_group(draft, distance):
 
 
 def test_a_stable_generation_gets_no_second_assignment(make_groups):
-    host, out = make_groups(), Effects()
+    host = make_groups()
+    out = Effects()
     host.settle()
     classic = host.shard.classic
     with pytest.raises(ViolatedInvariantError, match="assigned once"):

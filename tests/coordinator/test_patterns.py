@@ -20,7 +20,8 @@ TEXTS = ["".join(each) for length in range(3) for each in itertools.product("abA
 
 
 def test_random_expressions_match_as_in_re2() -> None:
-    chance, options = random.Random(1), re2.Options()
+    chance = random.Random(1)
+    options = re2.Options()
     options.log_errors = False
     for _ in range(1500):
         pattern = chance.choice(["", "", "(?i)"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))

@@ -49,7 +49,8 @@ def test_a_negative_hash_counts_by_its_absolute_value() -> None:
 )
 @pytest.mark.long
 def test_long_names_are_not_remembered(look: Callable[[str], object]) -> None:
-    count, length = 25, 20_000
+    count = 25
+    length = 20_000
     tracemalloc.start()
     try:
         for number in range(count):

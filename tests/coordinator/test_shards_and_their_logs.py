@@ -88,11 +88,15 @@ OFFSETS = st.builds(
 
 @given(commits=st.lists(st.lists(OFFSETS, max_size=6), max_size=4))
 def test_a_commit_has_the_effect_of_its_decoded_records(commits) -> None:
-    deciding, loading = GroupShard(GroupConfig(), str), GroupShard(GroupConfig(), str)
-    decided, loaded, end = LiveRecords(), LiveRecords(), 0
+    deciding = GroupShard(GroupConfig(), str)
+    loading = GroupShard(GroupConfig(), str)
+    decided = LiveRecords()
+    loaded = LiveRecords()
+    end = 0
     for now_ms, offsets in enumerate(commits):
         decision = deciding.commit(CommitOffsets("g", tuple(offsets)), 0.0, now_ms)
-        keys, values = [each.key for each in decision.records], [each.value for each in decision.records]
+        keys = [each.key for each in decision.records]
+        values = [each.value for each in decision.records]
         decision.replay_all(end)
         decided.add_values(keys, values, end)
         for key, value in zip(keys, values, strict=True):
@@ -115,7 +119,8 @@ async def test_records_without_a_reply_leave_with_the_next_reply_or_after_a_dela
     context = RuntimeContext(clock, lambda: [replica.partition], fail)
     runtime = CoordinatorRuntime("offsets", lambda *_: GroupShard(GroupConfig(), str), context)
     runtime.reconcile()
-    commit, log = CommitOffsets("g", (NewOffset("t", 0, 7),)), replica.partition.log
+    commit = CommitOffsets("g", (NewOffset("t", 0, 7),))
+    log = replica.partition.log
     runtime.decide(0, lambda shard, *now: shard.commit(commit, *now), None)
     if delay > 1:
         await let_pass(20)

@@ -8,7 +8,8 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 
-SESSION, GRACE = 10, 3
+SESSION = 10
+GRACE = 3
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
@@ -21,7 +22,8 @@ def test_the_takeover_grace_delays_expiry_until_the_first_heartbeat(
     if protocol == "classic":
         member, epoch = host.settle(session_timeout_ms=SESSION * 1000)
     else:
-        member, epoch = "a", host.come("a").epoch
+        member = "a"
+        epoch = host.come("a").epoch
     host.pass_time(5)
     host.reload()
     if sends_heartbeat:

@@ -68,7 +68,8 @@ def namespace_with(existing: Iterable[dict[str, Any]], folder: Path) -> Iterator
     """Yields the flags with which `helm template` sees the objects."""
     answers = discovery()
     for each in existing:
-        version, kind = each["apiVersion"], each["kind"]
+        version = each["apiVersion"]
+        kind = each["kind"]
         path = f"/{'apis' if '/' in version else 'api'}/{version}/namespaces/shop/{kind.lower()}s"
         answers[f"{path}/{each['metadata']['name']}"] = each
         listed = answers.setdefault(path, {"apiVersion": version, "kind": f"{kind}List", "items": []})

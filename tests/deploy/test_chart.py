@@ -70,7 +70,9 @@ class SlowCluster:
     """The hook's `kraft` and `time`, for a cluster whose pod runs, and that applies nothing for a while."""
 
     def __init__(self, hook: dict[str, Any], seconds: float) -> None:
-        self.now, self._hook, self._ready_at = 0.0, hook, seconds
+        self.now = 0.0
+        self._hook = hook
+        self._ready_at = seconds
 
     def monotonic(self) -> float:
         return self.now
@@ -145,14 +147,16 @@ def test_scaling_beyond_three_pods_restarts_none() -> None:
 
 @pytest.mark.tools
 def test_two_releases_share_a_namespace() -> None:
-    one, two = objects(EVERYTHING, "one"), objects(EVERYTHING, "two")
+    one = objects(EVERYTHING, "one")
+    two = objects(EVERYTHING, "two")
     assert one.keys().isdisjoint(two)
     assert one["Service", "one-bootstrap"]["spec"]["selector"] == {"app.kubernetes.io/name": "one"}
 
 
 @pytest.mark.tools
 def test_the_nodes_take_the_usual_values_of_a_pod() -> None:
-    volume, mount = {"name": "key", "secret": {"secretName": "a"}}, {"name": "key", "mountPath": "/a"}
+    volume = {"name": "key", "secret": {"secretName": "a"}}
+    mount = {"name": "key", "mountPath": "/a"}
     found = objects(
         EVERYTHING
         | {

@@ -49,7 +49,8 @@ def assert_upgrades(old: Objects, new: Objects) -> None:
     assert {name: selector_of(each) for name, each in new.items()} == {
         name: selector_of(each) for name, each in old.items()
     }
-    before, after = stateful_set(old)["spec"], stateful_set(new)["spec"]
+    before = stateful_set(old)["spec"]
+    after = stateful_set(new)["spec"]
     assert [after[each] for each in FIXED_FIELDS] == [before[each] for each in FIXED_FIELDS]
     assert after["selector"]["matchLabels"].items() <= after["template"]["metadata"]["labels"].items()
 

@@ -109,7 +109,8 @@ def own_ports(node_port: int) -> list[str]:
 @pytest.mark.cluster
 def test_the_unit_tells_systemd(machine: Machine) -> None:
     assert UNIT["Type"] == "notify"
-    data, port = machine.directory / "data", undialed_port()
+    data = machine.directory / "data"
+    port = undialed_port()
     arguments = [*replaced(unit_lines()[0], {"/var/lib/kraft": data}), "--host=127.0.0.1", *own_ports(port)]
     # The path of a socket must be short.
     with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:

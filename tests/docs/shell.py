@@ -79,7 +79,9 @@ def _serve(call: Path, program: Program, screens: list[str]) -> None:
         is_on_screen = ON_SCREEN in variables
         terminal = Terminal(out, out if is_on_screen else err, stdin)
         if is_on_screen:
-            terminal.is_screen, terminal.fits_tables, terminal.width = True, True, WIDTH
+            terminal.is_screen = True
+            terminal.fits_tables = True
+            terminal.width = WIDTH
         status = program(arguments, terminal)
     if is_on_screen:
         screens.append((call / "stdout").read_text("utf-8"))

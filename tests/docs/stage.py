@@ -145,7 +145,8 @@ class Stage:
 
     async def add_mirror(self) -> None:
         await self.add_source_cluster()
-        settings, source = MirrorSettings(("pay*",)), MirrorSource(self._second.plan.bootstrap)
+        settings = MirrorSettings(("pay*",))
+        source = MirrorSource(self._second.plan.bootstrap)
         await put_mirror(self._target, "old", settings, source)
         await wait_until_listed(self._target, lambda listing: bool(listing.topics), "the mirror")
 

@@ -105,7 +105,9 @@ def test_users_get_each_load_with_two_digits_and_learn_where_kafka_is_better() -
 
 
 def test_a_single_load_keeps_the_other_loads_only_of_its_version() -> None:
-    kept, old, new = Figure("a", 1, ""), Figure("b", 1, ""), Figure("b", 2, "")
+    kept = Figure("a", 1, "")
+    old = Figure("b", 1, "")
+    new = Figure("b", 2, "")
     stored = results.Result(f"{MACHINE}, 0.0 cores busy", [old, kept])
     assert stored.updated_by(results.Result(f"{MACHINE}, 0.1 cores busy", [new])).figures == [new, kept]
     assert stored.updated_by(results.Result(f"{MACHINE}4, 0.0 cores busy", [new])).figures == [new]

@@ -92,7 +92,8 @@ class Machine:
         """Write the file as the page shows it, with this test's addresses and paths."""
         block = self._page.read_text(encoding="utf-8").partition(f"`{path}`")[2].split("\n\n")[1]
         shown = dict(line.split("=", 1) for line in block.split() if not line.startswith("```"))
-        node, listener = f"127.0.0.1:{reserve_port()}", f"PLAINTEXT://127.0.0.1:{reserve_port()}"
+        node = f"127.0.0.1:{reserve_port()}"
+        listener = f"PLAINTEXT://127.0.0.1:{reserve_port()}"
         own = {
             "controller.quorum.voters": f"101@{self._controller}",
             "log.dirs": path.stem,
@@ -106,10 +107,8 @@ class Machine:
 
 def staged(line: str, stage: Stage) -> str:
     """The line with the stage's addresses, after the preparation that the line needs."""
-    command, need = (
-        ADDRESS.sub(lambda found: stage.addresses[found[0]], line.partition(" # ")[0]),
-        need_of(line),
-    )
+    command = ADDRESS.sub(lambda found: stage.addresses[found[0]], line.partition(" # ")[0])
+    need = need_of(line)
     if isinstance(line, ShownLine):
         command = f"{ON_SCREEN} {command}"
     if need == "a password":

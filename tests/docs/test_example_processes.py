@@ -29,7 +29,8 @@ class Examples:
     """Runs the examples' programs against one address."""
 
     def __init__(self, cluster: Address, folder: Path, stack: ExitStack) -> None:
-        self.cluster, self._stack = cluster, stack
+        self.cluster = cluster
+        self._stack = stack
         variables = {
             "BOOTSTRAP_SERVERS": cluster.bootstrap,
             "SEND_TIMEOUT": str(PATIENCE),

@@ -91,7 +91,8 @@ async def test_requests_and_delays_outlast_their_cluster(address: Address) -> No
     """The pages show both in short programs, but a service keeps its reply reader and its relay."""
     reminded: list[str] = []
     async with kraft.connect(address.bootstrap) as k:
-        questions, prices = k.topic("price-requests", value=str), k.topic("prices", value=int)
+        questions = k.topic("price-requests", value=str)
+        prices = k.topic("prices", value=int)
         reminders = k.topic("reminders", value=str)
 
         async def answer(record: kraft.Record[bytes, str]) -> None:

@@ -31,7 +31,8 @@ BLOCK = re.compile(r"(?P<prose>.*?)^```(?P<language>\w+)\n(?P<code>.*?)^```$", r
 
 
 def kraft(*arguments):
-    out, err = io.StringIO(), io.StringIO()
+    out = io.StringIO()
+    err = io.StringIO()
     assert run(list(arguments), Terminal(out, err, io.StringIO())) == 0, (arguments, err.getvalue())
     assert "warning" not in err.getvalue(), arguments
     return out.getvalue()

@@ -22,7 +22,9 @@ from tests.waiting import PATIENCE, until
 
 FOLDER = "checkpoints"
 
-_START, _COMMITTED, _END = 3, 9, 2100
+_START = 3
+_COMMITTED = 9
+_END = 2100
 _SETTINGS = {
     "coordinator.checkpoint.interval.records": "2",
     "log.cleaner.backoff.ms": "100",
@@ -40,10 +42,8 @@ def _cluster(directory: Path) -> LocalCluster:
 
 def _fill(bootstrap: str) -> None:
     settings = {"bootstrap.servers": bootstrap, "log_level": 0}
-    admin, producer = (
-        AdminClient(settings),
-        Producer(settings | {"batch.num.messages": 1, "enable.idempotence": True}),
-    )
+    admin = AdminClient(settings)
+    producer = Producer(settings | {"batch.num.messages": 1, "enable.idempotence": True})
     done(admin.create_topics([NewTopic("small", 1, 1)]))
     for number in range(_END):
         producer.produce("small", b"%d" % number)

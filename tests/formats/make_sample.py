@@ -59,7 +59,8 @@ async def _wait_for_one_broker(bootstrap: str) -> None:
 async def _restore_older_controller(cluster: LocalCluster) -> None:
     """Leave the controller behind the brokers, which gives a floor of leader epochs and a stray log."""
     plan = cluster.plan
-    controller, copy = plan.directory / plan.nodes[0].name, plan.directory / "copy"
+    controller = plan.directory / plan.nodes[0].name
+    copy = plan.directory / "copy"
     await cluster.start()
     await cluster.stop()
     shutil.copytree(controller, copy)

@@ -17,7 +17,9 @@ from tests.waiting import PATIENCE
 FOLDER = "queueing"
 FLAGS = ("--init", "--processes", "2")
 TASKS = range(6)
-ACCEPTED, REJECTED, RELEASED = (0, 3), 2, (1, 4, 5)
+ACCEPTED = (0, 3)
+REJECTED = 2
+RELEASED = (1, 4, 5)
 ERROR = "KeyError: 'waiting'"
 
 

@@ -49,7 +49,8 @@ def describe(directory: Path) -> dict[str, Any]:
 
 def headers_in_entries(segment: Path) -> list[BatchHeader]:
     """The headers in the valid entries beside a segment, which format 17 has added."""
-    storage, log = LocalStorage(), segment.parent
+    storage = LocalStorage()
+    log = segment.parent
     topic_id = read_topic_id(storage, str(log))
     assert topic_id is not None
     identity = topic_id.bytes + log.name.rpartition("-")[2].encode()
@@ -59,7 +60,9 @@ def headers_in_entries(segment: Path) -> list[BatchHeader]:
 
 def describe_format_3(directory: Path) -> dict[str, Any]:
     """The state that format 3 has added, as JSON has it."""
-    controller, broker, storage = directory / "controller-101", directory / "broker-1", LocalStorage()
+    controller = directory / "controller-101"
+    broker = directory / "broker-1"
+    storage = LocalStorage()
     partitions = list(_image(controller).topics.partitions())
     (state,) = controller.glob("*/quorum-state")
     _, identity = decode_state(state.read_text(), str(state))
@@ -93,7 +96,8 @@ def describe_format_3(directory: Path) -> dict[str, Any]:
 
 def describe_format_5(directory: Path) -> dict[str, Any]:
     """The state that format 5 has added to a node's directory, as JSON has it."""
-    image, membership = _image(directory), read_membership(str(directory))
+    image = _image(directory)
+    membership = read_membership(str(directory))
     assert membership is not None
     return {
         "membership": [membership.node_id, membership.cluster_id, membership.is_founder],

@@ -33,7 +33,8 @@ FILTERED = RecordQuery(
 
 
 async def test_a_released_journal_gives_its_positions_and_offsets(tmp_path: Path) -> None:
-    drafts, entries = [parse_line(line, 0) for line in SAMPLE.read_bytes().splitlines()], []
+    drafts = [parse_line(line, 0) for line in SAMPLE.read_bytes().splitlines()]
+    entries = []
     plan = ClusterPlan((NodePlan(1, "controller,broker", reserve_port(), reserve_port()),), tmp_path)
     async with AsyncExitStack() as stack:
         await OwnNodes(plan, stack, tmp_path, {}).start(plan.nodes)

@@ -68,7 +68,8 @@ async def test_a_key_lets_the_pages_of_an_origin_call(start: Start, has_logins: 
                 assert response.headers["Access-Control-Allow-Headers"] == "authorization"
             return response.status, response.headers.get("Access-Control-Allow-Origin")
 
-    ours, other = "https://ui.example", "https://other.example"
+    ours = "https://ui.example"
+    other = "https://other.example"
     for path, status in (("/subjects", 200), (ANY, 200), ("/v3/clusters/other", 404)):
         assert await seen("OPTIONS", path, ours, {"Access-Control-Request-Headers": "authorization"}) == (
             204,
@@ -81,7 +82,9 @@ async def test_a_key_lets_the_pages_of_an_origin_call(start: Start, has_logins: 
 
 async def test_the_acls_of_the_kafka_port_apply(start: Start, caplog: pytest.LogCaptureFixture) -> None:
     node, nobody = await start(ACLS)
-    ann, bob, one = nobody.as_user("ann", "a"), nobody.as_user("bob", "b"), {"records": [{}]}
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
+    one = {"records": [{}]}
     await ann.produce("t", 1)
     assert [await each.code(READ) for each in (nobody, nobody.as_user("ann", "b"), bob)] == [
         40101,
@@ -113,7 +116,8 @@ async def test_a_refused_login_differs_from_none_and_reveals_no_user(start: Star
 
 async def test_a_users_quota_applies(start: Start) -> None:
     node, nobody = await start({})
-    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
     await ann.produce("t", "x" * 100_000)
     await command(node, "quotas set --user bob consumer_byte_rate=100")
     await becomes(429, bob, READ)
@@ -195,7 +199,8 @@ async def test_a_caller_that_was_denied_for_long_can_write_again(
 ) -> None:
     monkeypatch.setattr(lanes, "_MAX_EPOCH", 2)
     node, nobody = await start(ACLS)
-    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
     await ann.produce("t", "first")
     await command(node, "acls create --principal bob --topic t --operation read")
     await becomes(200, bob, READ)

@@ -87,7 +87,8 @@ async def test_a_key_in_another_format_is_shown_plainly(start: Start, kind: str)
     await api.ask(
         "/topics/t", {"records": [{"key": key, "value": first["value"]} for key in keys]}, v2("binary")
     )
-    reader, records = await create(api, {"format": kind}, assigned="t"), []
+    reader = await create(api, {"format": kind}, assigned="t")
+    records = []
     await until(lambda: reader.do("/records"), lambda more: records.extend(more) or len(records) == 5)
     assert [each["value"] for each in records] == [7] * 5
     assert [each["key"] for each in records] == [None, "ann", *keys[1:]]
@@ -99,7 +100,8 @@ async def test_a_successor_goes_on_after_the_delivered_records(start: Start) -> 
     _, api = await start(OPEN | QUICK)
     await api.produce("t", 1, 2, 3)
     tasks = asyncio.all_tasks()
-    first, second = await create(api), await create(api)
+    first = await create(api)
+    second = await create(api)
     await first.do("/subscription", {"topics": ["t"]})
     assert await first.values(1, "?max_bytes=1") == [1]
     assert await first.do("/assignments") == ONLY_T0
@@ -117,7 +119,8 @@ async def test_a_successor_goes_on_after_the_delivered_records(start: Start) -> 
 async def test_a_rebalance_commits_only_delivered_records(start: Start) -> None:
     _, api = await start(OPEN | QUICK)
     await api.produce("t", *range(1000, 3000))
-    readers, values = [await create(api), await create(api)], []
+    readers = [await create(api), await create(api)]
+    values = []
     await readers[0].do("/subscription", {"topics": ["t"]})
     values += await readers[0].values(1, "?max_bytes=1")
     await readers[1].do("/subscription", {"topics": ["t"]})
@@ -234,13 +237,15 @@ async def test_an_idle_instance_ends_and_does_not_commit_its_last_response(start
 
 async def test_an_instance_has_its_creators_rights_and_no_other_user(start: Start) -> None:
     node, nobody = await start(ACLS | QUICK)
-    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
     await ann.produce("t", 1)
     assert await bob.code("/consumers/g", {}) == 40301
     await command(node, "acls create --principal bob --group g --operation read")
     await command(node, "acls create --principal bob --topic t --operation describe")
     await until(lambda: bob.code("/topics/t/partitions/0"), lambda code: code == 200)
-    anns, bobs = await create(ann, assigned="t"), await create(bob, assigned="t")
+    anns = await create(ann, assigned="t")
+    bobs = await create(bob, assigned="t")
     assert await bob.code(f"{anns.path}/records") == 40403
     assert (await ann.lines(bobs.path, method="DELETE"))[0] == 404
     refusal = await until(lambda: bobs.api.lines(f"{bobs.path}/records"), lambda got: got != (200, [[]]))

@@ -49,7 +49,8 @@ async def test_version_3_links_its_resources(start: Start) -> None:
         return (await api.ask(link["related"].removeprefix(api.url)))["data"]
 
     (cluster,) = (await api.ask("/v3/clusters"))["data"]
-    (broker,), (topic,) = await listed(cluster["brokers"]), await listed(cluster["topics"])
+    (broker,) = await listed(cluster["brokers"])
+    (topic,) = await listed(cluster["topics"])
     _, partition = await listed(topic["partitions"])
     (replica,) = await listed(partition["replicas"])
     for each in (cluster, broker, topic, partition, replica):
@@ -69,7 +70,8 @@ async def test_version_3_links_its_resources(start: Start) -> None:
 
 async def test_a_caller_sees_only_what_the_acls_allow(start: Start) -> None:
     node, nobody = await start(ACLS)
-    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
     for name in ("open", "secret"):
         await ann.produce(name, 1)
     await command(node, "acls create --principal bob --topic open --operation read")

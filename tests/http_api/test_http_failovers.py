@@ -44,7 +44,8 @@ async def scene(tmp_path: Path, http: aiohttp.ClientSession) -> AsyncIterator[Sc
 
 async def test_the_leaders_death_loses_and_repeats_nothing(scene: Scene) -> None:
     cluster, callers = scene
-    leader, (at_leader, second, third) = next(iter(callers)), callers.values()
+    leader = next(iter(callers))
+    (at_leader, second, third) = callers.values()
     await second.produce("q", "x" * 900_000, "b")
     tasks = await third.take("q") + await at_leader.take("q")
     assert [len(each["value"]) for each in tasks] == [900_000, 1]
@@ -72,7 +73,8 @@ async def test_the_leaders_death_loses_and_repeats_nothing(scene: Scene) -> None
 
 async def test_a_lock_outlives_the_broker_that_handed_the_task_out(scene: Scene) -> None:
     cluster, callers = scene
-    holder, (first, second, at_holder) = list(callers)[-1], callers.values()
+    holder = list(callers)[-1]
+    (first, second, at_holder) = callers.values()
     await first.produce("q", "a", "b", "c", "d")
     a, b, c = await at_holder.take("q", 3)
     assert await second.finish("accept", a) == [None]
@@ -86,7 +88,8 @@ async def test_a_lock_outlives_the_broker_that_handed_the_task_out(scene: Scene)
 
 async def test_a_clean_stop_keeps_the_lock_of_a_task_with_a_priority(scene: Scene) -> None:
     cluster, callers = scene
-    holder, (first, _, at_holder) = list(callers)[-1], callers.values()
+    holder = list(callers)[-1]
+    (first, _, at_holder) = callers.values()
     await command(cluster.plan.bootstrap, "topics create q.priority-plus-1 --replication-factor 3")
     await applied_everywhere(cluster.plan.nodes)
     await first.produce("q.priority-plus-1", "a")

@@ -70,7 +70,8 @@ async def test_the_task_of_a_silent_worker_is_delivered_again(start: Start) -> N
     node, api = await start(OPEN | {"group.share.min.record.lock.duration.ms": "1000"})
     await command(node, f"{FROM_FIRST} share.record.lock.duration.ms=1000")
     await api.produce("q", "a")
-    (first,), (second,) = await api.take("q"), await api.take("q")
+    (first,) = await api.take("q")
+    (second,) = await api.take("q")
     assert second["delivery_count"] > first["delivery_count"]
     assert await api.finish("accept", first) == [LOST]
 
@@ -112,7 +113,8 @@ async def test_a_topic_that_is_created_again_is_a_new_topic(start: Start) -> Non
 
 async def test_higher_priorities_come_first_if_the_caller_may_read_them(start: Start) -> None:
     node, nobody = await start(ACLS)
-    ann, bob = nobody.as_user("ann", "a"), nobody.as_user("bob", "b")
+    ann = nobody.as_user("ann", "a")
+    bob = nobody.as_user("bob", "b")
     await command(node, FROM_FIRST)
     await command(node, "acls create --principal bob --topic q --group q --operation read")
 

@@ -53,7 +53,8 @@ async def test_a_post_gives_each_partition_few_batches_in_the_order_of_its_recor
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, api = await start(OPEN | {"num.partitions": "50"})
-    batches, note_sent = [], Lane.note_sent
+    batches = []
+    note_sent = Lane.note_sent
     monkeypatch.setattr(Lane, "note_sent", lambda *args: (batches.append(1), note_sent(*args)))
     await api.ask("/topics/t", {"records": [{"partition": each} for each in range(50)]}, v2("json"))
     records = [{"key": number, "value": number} for number in range(2000)]
@@ -117,7 +118,8 @@ async def test_the_brokers_limits_fail_single_records(start: Start) -> None:
 
 async def test_version_3_has_types_headers_and_times(api: Caller) -> None:
     headers = [{"name": "h", "value": "/w=="}, {"name": "h", "value": None}]
-    key, value = {"type": "STRING", "data": "kü"}, {"type": "BINARY", "data": "/wA="}
+    key = {"type": "STRING", "data": "kü"}
+    value = {"type": "BINARY", "data": "/wA="}
     first, *others = await api.stream(
         "t",
         {"key": key, "value": value, "headers": headers, "timestamp": "2021-02-05T20:14:42+01:00"},
@@ -178,7 +180,8 @@ TEXTS = st.text('{}"\\é \n', max_size=5)
     st.integers(1, 9),
 )
 def test_objects_are_found_wherever_chunks_end(objects: list[Json], size: int) -> None:
-    data, splitter = "\r\n".join(map(json.dumps, objects)).encode(), ObjectSplitter(10_000)
+    data = "\r\n".join(map(json.dumps, objects)).encode()
+    splitter = ObjectSplitter(10_000)
     found = [each for at in range(0, len(data), size) for each in splitter.feed(data[at : at + size])]
     assert (list(map(json.loads, found)), splitter.pending) == (objects, b"")
 
@@ -263,7 +266,8 @@ async def test_a_clean_stop_leaves_no_outcome_unknown(
 ) -> None:
     monkeypatch.setattr("kraft.server.http_api.api.DRAIN_SECONDS", PATIENCE)
     monkeypatch.setattr("kraft.process.http_requests.BODY_SECONDS", PATIENCE)
-    config, is_draining = node_config(tmp_path / "node", OPEN), asyncio.Event()
+    config = node_config(tmp_path / "node", OPEN)
+    is_draining = asyncio.Event()
     api = Caller(http, f"http://{config.network.node_listener}")
 
     async def body(first: bytes, rest: bytes) -> AsyncIterator[bytes]:

@@ -26,7 +26,8 @@ async def test_each_format_writes_confluents_bytes(api: Caller) -> None:
         ("jsonschema", '{"required": ["id"]}', {"id": 3}, b'{"id":3}'),
     )
     for number, (kind, text, value, encoded) in enumerate(cases, 1):
-        path, records = f"/topics/{kind}", [{"value": value}, {"value": None}]
+        path = f"/topics/{kind}"
+        records = [{"value": value}, {"value": None}]
         assert (await api.ask(path, {"value_schema": text, "records": records}, v2(kind)))[
             "value_schema_id"
         ] == number

@@ -48,7 +48,9 @@ def running_lake(directory, brokers=1, settings=(), *, secure=False):
 
 class Lake:
     def __init__(self, nodes, folder, loop):
-        self.nodes, self.folder, self.bootstrap = nodes, folder, nodes.plan.bootstrap
+        self.nodes = nodes
+        self.folder = folder
+        self.bootstrap = nodes.plan.bootstrap
         self.login = []
         self._loop = loop
         self._numbers = itertools.count()

@@ -18,8 +18,10 @@ class QueriedTopic(Topic):
 
     def __init__(self, **settings):
         super().__init__(**settings)
-        self.files.failure, self.files.unverified = None, {}
-        self.schemas, self.warnings = [], []
+        self.files.failure = None
+        self.files.unverified = {}
+        self.schemas = []
+        self.warnings = []
         self.subjects = {}
         """The id of each subject's latest version. The registry fails for a subject with None."""
 

@@ -17,7 +17,8 @@ on_both_loops = pytest.mark.parametrize(
 
 class Echo(asyncio.BufferedProtocol):
     def connection_made(self, transport):
-        self.transport, self.buffer = transport, bytearray(100)
+        self.transport = transport
+        self.buffer = bytearray(100)
 
     def get_buffer(self, _size):
         return self.buffer

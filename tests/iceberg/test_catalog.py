@@ -91,7 +91,8 @@ def test_a_caller_needs_a_login_and_read_on_the_topic(lake):
 
 
 def test_a_token_opens_the_files_of_one_table_while_its_user_may_read(lake):
-    login, password = reader(lake, "cat"), lake.nodes.security.passwords["admin"]
+    login = reader(lake, "cat")
+    password = lake.nodes.security.passwords["admin"]
     path, token = opened(lake, "orders", login)
     other_path, _ = opened(
         lake, "salaries", {"Authorization": "Basic " + b64encode(f"admin:{password}".encode()).decode()}
@@ -105,7 +106,8 @@ def test_a_token_opens_the_files_of_one_table_while_its_user_may_read(lake):
         ask(lake, "/iceberg/v1/config", {"Authorization": f"Bearer {token['x-amz-security-token']}"})[0]
         == 401
     )
-    folder, other_name = path.rsplit("/", 2)[0], other_path.split("/", 3)[3]
+    folder = path.rsplit("/", 2)[0]
+    other_name = other_path.split("/", 3)[3]
     for outside in (f"../{other_name}", f"metadata/%2e%2e/%2e%2e/{other_name}", "../../owners", "metadata"):
         assert ask(lake, f"{folder}/{outside}", token)[0] in (403, 404)
     lake.kraft("acls delete --principal cat --topic orders --operation read --execute --yes")
@@ -113,7 +115,8 @@ def test_a_token_opens_the_files_of_one_table_while_its_user_may_read(lake):
 
 
 def test_a_token_ends_in_time_and_cannot_be_altered():
-    now, ann = [0.0], LoginIdentity("User:ann")
+    now = [0.0]
+    ann = LoginIdentity("User:ann")
     own, other = (tokens.Tokens(lambda: now[0], lambda: EMPTY_IMAGE) for _ in range(2))
     token = own.issue(login := own.login_of(ann), "folder")
     assert own.login_in(token, "folder").identity == ann

@@ -60,9 +60,12 @@ class Captured:
     """A source table's events, which wait in their partitions until a commit takes them."""
 
     def __init__(self, partitions=1, **columns):
-        self.columns, self.key = {"id": "int32", **columns}, ["id"]
+        self.columns = {"id": "int32", **columns}
+        self.key = ["id"]
         self.settings = TableSettings(has_upserts=True, opens_envelopes=True)
-        self.files, self.table, self.time = MemoryFiles(), new_table("folder"), 10**15
+        self.files = MemoryFiles()
+        self.table = new_table("folder")
+        self.time = 10**15
         self.waiting = [[] for _ in range(partitions)]
         self.sent = [[] for _ in range(partitions)]
         self.schemas = []
@@ -87,7 +90,8 @@ class Captured:
 
     def drop(self):
         """Begin a new table, which reads all records again, as after `kraft iceberg drop`."""
-        self.files, self.table = MemoryFiles(), new_table("folder")
+        self.files = MemoryFiles()
+        self.table = new_table("folder")
         self.waiting = [list(records) for records in self.sent]
 
     def change(self, op, to=0, old_id=None, **row):
@@ -145,12 +149,16 @@ class Captured:
 )
 async def test_random_changes_in_any_partitions_give_the_rows_of_the_source(seed, monkeypatch):
     """With odd seeds, partitions also lag behind each other, and updates are complete."""
-    chance, table, model = random.Random(seed), Captured(3, a="string", b="string"), {}
+    chance = random.Random(seed)
+    table = Captured(3, a="string", b="string")
+    model = {}
     monkeypatch.setattr("kraft.iceberg.draft.ROW_GROUP_BYTES", 3000)
     monkeypatch.setattr("kraft.iceberg.data_files.LARGE_FILE", 3000)
     lags = bool(seed % 2)
     for step in range(150):
-        key, other, to = chance.randrange(12), chance.randrange(12), chance.randrange(3)
+        key = chance.randrange(12)
+        other = chance.randrange(12)
+        to = chance.randrange(3)
         table.columns["id"] = "int32" if step < 70 else "int64"
         changed = dict.fromkeys(chance.sample("ab", chance.randrange(3)), f"text {step}")
         sent = (model.get(key, {}) if lags else dict.fromkeys("ab", PLACEHOLDER)) | changed
@@ -208,7 +216,8 @@ async def test_avro_keys_are_decoded_with_their_own_schemas():
     def record(name, **fields):
         return {"type": "record", "name": name, "fields": [{"name": k, "type": v} for k, v in fields.items()]}
 
-    table, price = Captured(), record("VariableScaleDecimal", scale="int", value="bytes")
+    table = Captured()
+    price = record("VariableScaleDecimal", scale="int", value="bytes")
     for kind, body, cents in (("int", "long text", b"\1"), ("long", PLACEHOLDER, b"\2")):
         envelope = record(
             "Envelope", after=["null", record("Value", body="string", price=price)], op="string"
@@ -235,7 +244,8 @@ async def test_rows_with_undecoded_types_are_reported_until_they_are_replaced():
     table.settings = replace(table.settings, opens_envelopes=False)
     table.send({"id": 1}, {"id": 1, "blob": "AP8="})
     await table.commit()
-    table.settings, table.time = replace(table.settings, opens_envelopes=True), table.time + 10**6
+    table.settings = replace(table.settings, opens_envelopes=True)
+    table.time = table.time + 10**6
     for key, warnings in ((2, [WARNINGS[Doubt.OLD_TYPES]]), (1, [])):
         table.change("r", id=key, blob="AP8=")
         await table.commit()
@@ -386,7 +396,8 @@ async def test_only_an_update_without_a_key_is_reported(key, warnings):
 
 
 async def test_unwrapped_records_are_rows():
-    table, schema = Captured(), struct({"price": decimal(5, 2), "__deleted": "string"})
+    table = Captured()
+    schema = struct({"price": decimal(5, 2), "__deleted": "string"})
     for key, deleted in ((1, "false"), (2, "false"), (3, "false"), (2, "true")):
         table.send({"id": key}, {"schema": schema, "payload": {"price": encoded(key), "__deleted": deleted}})
     table.send({"id": 3}, None)
@@ -481,11 +492,13 @@ async def test_a_compacted_topic_reports_a_key_in_two_partitions():
 
 
 async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again():
-    table, log = Captured(2), QueriedTopic()
+    table = Captured(2)
+    log = QueriedTopic()
     table.change("c", 0, id=1)
     table.change("t", 1)
     await table.commit()
-    draft, log.epoch_end = Draft(table.files, table.table), Found(0, 0)
+    draft = Draft(table.files, table.table)
+    log.epoch_end = Found(0, 0)
     draft.progress = draft.progress.at(1, Position(1, epoch=0))
     await log.reader.align(draft, table.settings, [0, 1])
     assert [position.offset for position in draft.progress.positions.values()] == [0, 0]
@@ -493,7 +506,8 @@ async def test_a_loss_in_one_partition_makes_the_table_read_all_partitions_again
 
 
 async def test_a_field_has_its_new_type_once_all_rows_are_replaced():
-    table, topic = Captured(price="string"), QueriedTopic(has_upserts=True, opens_envelopes=True)
+    table = Captured(price="string")
+    topic = QueriedTopic(has_upserts=True, opens_envelopes=True)
     table.change("r", id=1, price="BOI=")
     await table.commit()
     table.columns["price"] = decimal(5, 2)
@@ -596,6 +610,7 @@ async def test_a_restored_table_still_knows_its_recent_deletions():
     table.change("c", 0, id=1)
     table.change("d", 1, id=1)
     await table.commit(1)
-    origin, table.files = table.files, MemoryFiles()
+    origin = table.files
+    table.files = MemoryFiles()
     table.table = copy_to_folder(origin, table.table, table.files, "restored", 0)
     assert (await table.rows("id"), table.warnings) == ([], [])

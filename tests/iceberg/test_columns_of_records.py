@@ -182,7 +182,8 @@ def test_protobuf_with_and_without_a_frame(lake):
         "nothing": "{}",
         "kind": "PAID",
     }
-    default, empty = {"id": 0, "at": None, "nothing": None, "kind": "NEW"}, dict.fromkeys(order)
+    default = {"id": 0, "at": None, "nothing": None, "kind": "NEW"}
+    empty = dict.fromkeys(order)
     assert lake.rows(topic) == [order, order, default, empty, empty]
     assert [bool(error) for error in lake.column(topic, "_error")] == [False] * 4 + [True]
 
@@ -314,12 +315,14 @@ class Purchase:
 
 
 def test_to_arrow_takes_the_fast_decoder_and_gives_the_serializers_columns(lake, monkeypatch):
-    at, lines = datetime(2026, 1, 2, 3, 4, 5, 678, UTC), [Line("tea", 2**40), Line("milk")]
+    at = datetime(2026, 1, 2, 3, 4, 5, 678, UTC)
+    lines = [Line("tea", 2**40), Line("milk")]
     purchases = [
         Purchase(at, at.date(), UUID(int=n), Kind.NEW, 0.1, lines[:n], lines[0] if n else None)
         for n in range(3)
     ]
-    answers, fast = [], frames.own_avro_array
+    answers = []
+    fast = frames.own_avro_array
     with kraft.sync.connect(lake.bootstrap) as client:
         topic = client.topic(lake.topic(enabled=False), value=kraft.SchemaRegistry().avro(Purchase))
         topic.send_many(purchases)

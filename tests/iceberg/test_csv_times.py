@@ -25,7 +25,8 @@ def cell_of(moment: datetime, shape: str, *, is_padded: bool) -> str:
 
 
 async def imported(cells: list[str]) -> QueriedTopic:
-    survey, topic = ColumnSurvey(), QueriedTopic()
+    survey = ColumnSurvey()
+    topic = QueriedTopic()
     for cell in cells:
         survey.see("v", cell)
     await topic.write(*({"n": n, "v": survey.value("v", cell)} for n, cell in enumerate(cells)))
@@ -35,7 +36,8 @@ async def imported(cells: list[str]) -> QueriedTopic:
 @pytest.mark.parametrize("is_padded", [False, True])
 @pytest.mark.parametrize("shape", SHAPES)
 async def test_the_order_is_that_of_duckdb_or_the_query_warns(shape: str, is_padded: bool, tmp_path) -> None:
-    duckdb, chance = pytest.importorskip("duckdb"), random.Random(shape)
+    duckdb = pytest.importorskip("duckdb")
+    chance = random.Random(shape)
     moments = [datetime(2023, 1, 1) + timedelta(minutes=chance.randrange(10**6)) for _ in range(12)]  # noqa: DTZ001
     cells = [cell_of(each, shape, is_padded=is_padded) for each in moments]
     (file := tmp_path / "cells.csv").write_text("n,v\n" + "".join(f"{n},{v}\n" for n, v in enumerate(cells)))

@@ -70,7 +70,8 @@ async def test_a_default_that_no_subject_confirms_is_reported():
 
 
 async def test_the_latest_default_of_a_renamed_field_in_a_list():
-    topic, latest = QueriedTopic(), record(n="int", w="int")
+    topic = QueriedTopic()
+    latest = record(n="int", w="int")
     latest["fields"][1] |= {"default": 9, "aliases": ["v"]}
     for schema, value in [(record(n="int"), {"n": 1}), (with_default("int", 7), {"n": 2, "v": 1})]:
         await write_avro(topic, record("Top", p={"type": "array", "items": schema}), {"p": [value]})

@@ -35,7 +35,8 @@ class Scene:
     def __init__(self):
         table_expiry.LATE_PUTS = 1
         self.cluster = scripted_cluster(SETTINGS, brokers=1)
-        self.world, self.objects = self.cluster.world, self.cluster.store.objects
+        self.world = self.cluster.world
+        self.objects = self.cluster.store.objects
         back_up(self.cluster)
         create(self.cluster, (1,), configs={"iceberg.enable": "true"})
         self._needed = {}
@@ -55,12 +56,14 @@ class Scene:
 
     def commit(self, topic="t", *, merges=True):
         record = self.record(topic)
-        files, (folder, name) = self.files(record.folder), record.version
+        files = self.files(record.folder)
+        (folder, name) = record.version
         before = set(files)
         table = load_table(self.files(folder), folder, name) if name else new_table(folder)
         if folder != record.folder:
             table = copy_to_folder(self.files(folder), table, files, record.folder, 0)
-        stored, columns = DataFiles(files, table), table.columns()
+        stored = DataFiles(files, table)
+        columns = table.columns()
         if merges:
             stored.rewrite(list(stored.data), columns)
         stored.store_rows([as_batch({"_offset": pa.array([0])}, columns.schema, 1)], columns.schema)
@@ -108,7 +111,8 @@ def test_a_kept_point_and_then_a_restored_topic_keep_the_files_of_a_dropped_tabl
     scene = Scene()
     scene.commit()
     keep(scene, "audit", point := back_up(scene.cluster).number)
-    of_the_point, folder = scene.needed(scene.cluster.image), scene.record().folder
+    of_the_point = scene.needed(scene.cluster.image)
+    folder = scene.record().folder
     scene.commit()
     order(scene.cluster, DropIcebergTable(folder))
     scene.wait(FORGETS_WITHIN)
@@ -138,7 +142,8 @@ def test_a_point_without_a_file_of_its_table_is_a_problem_and_cannot_be_kept():
 def test_the_backup_reports_a_table_that_is_still_in_the_former_bucket():
     scene = Scene()
     scene.commit()
-    needed, url = scene.needed(scene.cluster.image), scene.cluster.image.bucket.url
+    needed = scene.needed(scene.cluster.image)
+    url = scene.cluster.image.bucket.url
     order(scene.cluster, setting("object.storage.url", f"{url}2"))
     scene.world.run_for(FORGETS_WITHIN)
     assert f"the Iceberg table t is still only in {url}." in problems(scene.cluster)
@@ -149,7 +154,10 @@ def test_the_backup_reports_a_table_that_is_still_in_the_former_bucket():
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 12))])
 @forked
 def test_each_restore_point_has_its_tables_through_a_random_history(seed):
-    scene, chance, topics, kept = Scene(), random.Random(seed), ["t"], {}
+    scene = Scene()
+    chance = random.Random(seed)
+    topics = ["t"]
+    kept = {}
     for step in range(50):
         match chance.choice(["commit"] * 8 + ["wait", "wait", "keep", "drop", "restore", "restart"]):
             case "commit":

@@ -42,7 +42,8 @@ def test_a_table_that_went_back_keeps_its_files_whatever_the_oldest_point_says()
 
 
 def test_a_source_stays_until_the_oldest_point_has_the_copy():
-    ended, copy = table(9, is_dropped=True), table(4, "b", source=IcebergVersion("a", name_of(3)))
+    ended = table(9, is_dropped=True)
+    copy = table(4, "b", source=IcebergVersion("a", name_of(3)))
     now = point(ended, copy)
     assert plan_folder("a", URL, [point(ended)], [now], []).singles == {Needed(name_of(3), must_exist=True)}
     assert not plan_folder("a", URL, [now], [now], []).singles
@@ -57,7 +58,9 @@ def test_expiry_stops_before_it_deletes_a_file_that_must_stay(folder, name):
 
 async def test_each_range_is_right_or_refused_whichever_byte_has_changed(monkeypatch):
     monkeypatch.setattr(table_folder, "BLOCK_BYTES", 4)
-    store, data, name = MemoryStore(), random.Random(0).randbytes(10), name_of(1, 10)
+    store = MemoryStore()
+    data = random.Random(0).randbytes(10)
+    name = name_of(1, 10)
     folder = TableFolder(store, "a")
     await folder.put(name, data)
     for changed in range(10):

@@ -16,15 +16,18 @@ from kraft.sdk.arrow.decoders.json_values import JsonDecoder
 from kraft.sdk.arrow.decoders.protobuf import ProtobufDecoder
 from tests.example_counts import scaled
 
-INTS, LONGS = st.integers(-(2**31), 2**31 - 1), st.integers(-(2**63), 2**63 - 1)
-DOUBLES, TEXTS = st.floats(allow_nan=False), st.text(max_size=5)
+INTS = st.integers(-(2**31), 2**31 - 1)
+LONGS = st.integers(-(2**63), 2**63 - 1)
+DOUBLES = st.floats(allow_nan=False)
+TEXTS = st.text(max_size=5)
 
 
 @st.composite
 def some_damaged(draw, bodies):
     found = draw(st.lists(bodies, min_size=1, max_size=5))
     if draw(st.booleans()):
-        body, at = found.pop(), draw(st.integers(0, 40))
+        body = found.pop()
+        at = draw(st.integers(0, 40))
         found.append(body[:at] + draw(st.binary(max_size=2)) + body[at + draw(st.integers(0, 2)) :])
     return found
 
@@ -101,7 +104,8 @@ def test_avro(intact, bodies):
 )
 def test_an_avro_int_beyond_32_bits_does_not_wrap_around(kind, holding):
     schema = json.dumps(AVRO | {"fields": [{"name": "field", "type": kind}]})
-    decoder, with_longs = AvroDecoder(ParsedAvro(schema, ())), json.loads(schema.replace('"int"', '"long"'))
+    decoder = AvroDecoder(ParsedAvro(schema, ()))
+    with_longs = json.loads(schema.replace('"int"', '"long"'))
     for number, fits in [(7, True), (2**32 + 7, False), (-(2**31) - 1, False)]:
         fastavro.schemaless_writer(output := io.BytesIO(), with_longs, {"field": holding(number)})
         assert check(decoder, [output.getvalue()]) == fits

@@ -30,9 +30,12 @@ class Topic(Scene):
 
     def __init__(self, schema=None, **settings):
         super().__init__(**settings)
-        self.schema, self.start, self.epoch_end = schema, 0, None
+        self.schema = schema
+        self.start = 0
+        self.epoch_end = None
         self.reader = TopicReader(None, "topic", b"", RowDecoder("topic", RegistryApi(self)))
-        self.reader._lookup, self.reader.purges = self, self.purges
+        self.reader._lookup = self
+        self.reader.purges = self.purges
 
     async def exchange(self, method, path, body):
         if self.schema and path.partition("?")[0].endswith(("/ids/1", "/latest")):
@@ -54,7 +57,8 @@ class Topic(Scene):
         await self.write_batch(build_batch(records, base_offset=self.offset, **options), epoch)
 
     async def write_batch(self, data, epoch=0):
-        draft, header = self.draft(), read_header(data)
+        draft = self.draft()
+        header = read_header(data)
         records = LazyRecords.from_offset([FetchedBatch(header, data[BATCH_OVERHEAD:], 0)], 0)
         self.reader.decoder.begin_round()
         await self.reader.add(draft, self.settings, 0, records)
@@ -124,10 +128,12 @@ async def test_a_name_that_no_column_can_have_is_an_error(name):
 
 
 async def test_a_merge_of_narrow_rows_into_a_wide_schema_takes_little_memory(monkeypatch):
-    topic, peak = Topic(), [0]
+    topic = Topic()
+    peak = [0]
     await topic.write(*[{"n": 1}] * 27_000)
     await topic.write({f"key{number}": 1 for number in range(480)})
-    nulls, before = pa.nulls, pa.total_allocated_bytes()
+    nulls = pa.nulls
+    before = pa.total_allocated_bytes()
     monkeypatch.setattr(
         pa, "nulls", lambda *given: (peak.append(pa.total_allocated_bytes() - before), nulls(*given))[1]
     )
@@ -151,7 +157,8 @@ async def test_a_decimal_of_connect_with_any_scale_stops_no_table(scale, expecte
 
 
 async def test_a_deep_schema_of_connect_stops_no_table():
-    topic, schema = Topic(opens_envelopes=True), {"type": "int32"}
+    topic = Topic(opens_envelopes=True)
+    schema = {"type": "int32"}
     for _ in range(150):
         schema = {"type": "struct", "fields": [schema | {"field": "v"}]}
     await topic.write(connect_value(schema, None))
@@ -285,7 +292,9 @@ def leaves(value):
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_random_documents_keep_their_values_through_growth_and_a_merge(seed):
-    topic, chance, documents = Topic(), random.Random(seed), []
+    topic = Topic()
+    chance = random.Random(seed)
+    documents = []
     for _ in range(12):
         documents += (values := [{"v": random_value(chance)} for _ in range(chance.randrange(1, 6))])
         await topic.write(*values)

@@ -32,7 +32,10 @@ class Drifting:
     """Makes the values of one field. They keep their type for a while, and then change it."""
 
     def __init__(self, chance, depth=0):
-        self._chance, self._depth, self._parts, self._kind = chance, depth, {}, None
+        self._chance = chance
+        self._depth = depth
+        self._parts = {}
+        self._kind = None
 
     def value(self):
         chance = self._chance
@@ -52,7 +55,8 @@ class Drifting:
 
 
 def random_commits(chance, count):
-    source, ids = Drifting(chance), iter(range(10**6))
+    source = Drifting(chance)
+    ids = iter(range(10**6))
     return [
         [
             source.fields() | {"id": next(ids), "made": chance.choice(TIMES)}
@@ -131,7 +135,8 @@ async def written(commits):
 def test_any_order_and_any_commits_give_the_values_of_read_json(seed, count):
     commits = random_commits(chance := random.Random(seed), count)
     documents = [document for commit in commits for document in commit]
-    expected, topic = read_json(documents), asyncio.run(written(commits))
+    expected = read_json(documents)
+    topic = asyncio.run(written(commits))
     found = topic.arrow(ALL_FIELDS)
     assert (rows_of(found), topic.warnings) == (rows_of(expected), [])
     assert by_fields(topic.rows(), topic.writer.table.metadata) == rows_of(expected)
@@ -159,7 +164,8 @@ def kill_writer(lake):
 @pytest.mark.long
 @pytest.mark.cluster
 def test_the_values_agree_while_writers_and_brokers_are_killed(tmp_path):
-    chance, documents = random.Random(1), []
+    chance = random.Random(1)
+    documents = []
     with running_lake(tmp_path, 2) as lake:
         keys = "-c iceberg.enable=true -c iceberg.commit.interval.ms=100 -c min.insync.replicas=1"
         lake.kraft(f"topics create t --partitions 2 --replication-factor 2 {keys}")

@@ -36,7 +36,8 @@ def files_with(lake, data):
 
 
 def test_retention_waits_for_the_table_whose_rows_then_stay(lake):
-    topic, control = lake.topic(RARELY, "retention.ms=1ms"), lake.topic("retention.ms=1ms", enabled=False)
+    topic = lake.topic(RARELY, "retention.ms=1ms")
+    control = lake.topic("retention.ms=1ms", enabled=False)
     lake.flush(topic)
     lake.produce(topic, *numbers(1, 2))
     lake.produce(control, *numbers(1))
@@ -228,7 +229,8 @@ def test_a_table_follows_a_new_bucket_and_a_restore_without_a_write_to_the_old_p
 @pytest.mark.parametrize("policy", ["delete", "compact"])
 def test_an_unclean_election_removes_the_rows_of_the_lost_records(tmp_path, policy):
     with running_lake(tmp_path, brokers=2) as lake:
-        topic, processes = "orders", lake.nodes.processes
+        topic = "orders"
+        processes = lake.nodes.processes
         keys = ("min.insync.replicas=1", f"cleanup.policy={policy}", "iceberg.enable=true")
         lake.kraft("topics create orders -p 1 -r 2", *(f"-c{key}" for key in keys))
         lake.produce(topic, (b"a", {"n": 1}))

@@ -6,20 +6,25 @@ from collections import defaultdict
 
 from kraft.iceberg.moments import Moment, ProducerState
 
-PARTITIONS, PRODUCERS = range(3), range(3)
+PARTITIONS = range(3)
+PRODUCERS = range(3)
 
 
 class Logs:
     """Partitions whose producers may take steps before each answer of a broker."""
 
     def __init__(self, chance):
-        self.chance, self.ends = chance, dict.fromkeys(PARTITIONS, 0)
-        self.states, self.records = defaultdict(dict), defaultdict(list)
-        self.committing, self.committed = set(), set()
+        self.chance = chance
+        self.ends = dict.fromkeys(PARTITIONS, 0)
+        self.states = defaultdict(dict)
+        self.records = defaultdict(list)
+        self.committing = set()
+        self.committed = set()
         self._producers = [self._produce(producer) for producer in PRODUCERS]
 
     def _produce(self, producer):
-        states, sequences = self.states[producer], itertools.count()
+        states = self.states[producer]
+        sequences = itertools.count()
         for transaction in zip(itertools.repeat(producer), itertools.count()):
             starts = {}
             for partition in self.chance.choices(PARTITIONS, k=3):
@@ -55,7 +60,8 @@ class Logs:
 
 def test_a_moment_has_all_earlier_commits_and_no_part_of_a_transaction():
     for seed in range(500):
-        logs, moment = Logs(random.Random(seed)), Moment()
+        logs = Logs(random.Random(seed))
+        moment = Moment()
         logs.run(seed % 40)
         earlier = set(logs.committed)
         while not moment.ends or moment.unsettled:

@@ -72,7 +72,8 @@ def queries(lines: str) -> list[str]:
 
 
 def test_only_an_order_of_the_fields_own_values_counts() -> None:
-    database, tables = duckdb.connect(), {("t",): ["n", "v", "w"], ("u",): ["n", "v"]}
+    database = duckdb.connect()
+    tables = {("t",): ["n", "v", "w"], ("u",): ["n", "v"]}
     ordering = [
         text
         for text in queries(ORDERING) + queries(OTHERS)

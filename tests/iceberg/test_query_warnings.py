@@ -19,7 +19,8 @@ def warnings_of(topic, query):
 
 
 async def captured(kind, *values):
-    table, topic = Captured(v=kind), QueriedTopic(has_upserts=True, opens_envelopes=True)
+    table = Captured(v=kind)
+    topic = QueriedTopic(has_upserts=True, opens_envelopes=True)
     for key, value in enumerate(values):
         table.change("r", id=key, v=value)
     await table.commit()
@@ -54,7 +55,8 @@ async def test_a_type_that_iceberg_lacks_is_sorted_with_a_warning(kind, values, 
     ],
 )
 async def test_rows_from_before_a_change_of_the_sources_type_are_reported(old, new, is_warned):
-    table, topic = Captured(), QueriedTopic(has_upserts=True, opens_envelopes=True)
+    table = Captured()
+    topic = QueriedTopic(has_upserts=True, opens_envelopes=True)
 
     async def warnings_after(key, kind, value):
         table.columns["v"] = kind
@@ -104,7 +106,8 @@ async def test_a_time_has_microseconds_and_its_text_has_all_digits():
 
 
 async def test_a_default_that_cannot_be_shown_is_reported():
-    topic, newer = QueriedTopic(), record(n=["null", "int"], currency="string")
+    topic = QueriedTopic()
+    newer = record(n=["null", "int"], currency="string")
     newer["fields"][1]["default"] = "EUR"
     await write_avro(topic, record(n=["null", "int"]), {"n": 1})
     await write_avro(topic, newer, {"n": 2, "currency": "EUR"})
@@ -161,8 +164,10 @@ async def test_a_missing_default_is_reported_however_the_query_reaches_it(query)
 
 
 async def test_two_new_fields_do_not_hide_each_others_missing_default():
-    topic, newer = QueriedTopic(), record(n=["null", "int"], v="int", w="int")
-    newer["fields"][1]["default"] = newer["fields"][2]["default"] = 7
+    topic = QueriedTopic()
+    newer = record(n=["null", "int"], v="int", w="int")
+    newer["fields"][1]["default"] = 7
+    newer["fields"][2]["default"] = 7
     await write_avro(topic, record(n=["null", "int"]), {"n": 1})
     await write_avro(topic, newer, {"n": 2, "v": 1, "w": 1})
     assert warnings_of(topic, "select sum(v) from t") == [LACKS_DEFAULT.format("v")]

@@ -67,7 +67,8 @@ def test_a_deleted_topic_returns_with_its_table_which_then_stands_alone(lake):
 def test_a_dropped_and_disabled_table_returns_under_another_name_unless_a_file_is_lost(lake):
     topic = archive(lake)
     lake.set(topic, "iceberg.enable=false")
-    point, folder = back_up(lake), folder_of(lake, topic)
+    point = back_up(lake)
+    folder = folder_of(lake, topic)
     lake.kraft("iceberg drop --execute --yes", topic)
     lake.kraft(f"backups restore {topic} --at {point} --as again --execute")
     assert lake.sql("select sum(n)::int as n from again") == [{"n": sum(ROWS)}]
@@ -135,12 +136,15 @@ def test_a_query_says_that_it_has_read_a_file_whose_checksums_are_lost(lake):
 
 
 def test_the_writer_finds_damage_in_a_file_whose_checksums_are_lost(lake):
-    topic, number = lake.topic(), 0x1122334455
+    topic = lake.topic()
+    number = 0x1122334455
     lake.produce(topic, (b"key", {"n": number}))
     lake.flush(topic)
     back_up(lake)
-    folder, stored = folder_of(lake, topic), number.to_bytes(8, "little")
-    (checksums,), (file,) = folder.glob("checksums/data/*"), folder.glob("data/*")
+    folder = folder_of(lake, topic)
+    stored = number.to_bytes(8, "little")
+    (checksums,) = folder.glob("checksums/data/*")
+    (file,) = folder.glob("data/*")
     checksums.unlink()
     intact = file.read_bytes()
     file.write_bytes(intact.replace(stored, b"\x54" + stored[1:], 1))
@@ -183,7 +187,8 @@ def test_the_preview_of_a_default_names_the_tables_that_inherit_it(lake):
 
 
 def test_no_command_warns_of_a_connector_without_evidence(lake):
-    topic, setting = lake.topic(), "iceberg.debezium.enable=true"
+    topic = lake.topic()
+    setting = "iceberg.debezium.enable=true"
     for command in (
         f"topics create captured --dry-run -c {setting}",
         f"topics alter {topic} --dry-run -c {setting}",
@@ -219,10 +224,8 @@ def test_the_doctor_and_a_query_check_the_stored_settings_of_connectors(lake):
 
 
 def test_the_doctor_says_that_it_cannot_check_a_connector(lake):
-    topic, configs = (
-        lake.topic("iceberg.debezium.enable=true", name="hr.staff"),
-        lake.topic(name="hr-configs", enabled=False),
-    )
+    topic = lake.topic("iceberg.debezium.enable=true", name="hr.staff")
+    configs = lake.topic(name="hr-configs", enabled=False)
     plain = {"connector.class": "io.debezium.Any", "topic.prefix": "hr", "skipped.operations": "none"}
     complete = plain | {"value.converter": "AvroConverter"}
     for settings in ({}, plain, complete | {"skipped.operations": "${env:SKIPPED}"}, complete):
@@ -251,7 +254,8 @@ async def test_a_preview_says_that_it_could_not_count_the_rows(tmp_path):
     async with AsyncExitStack() as stack:
         with running_lake(tmp_path) as stopping:
             target = await stack.enter_async_context(Target(stopping.bootstrap))
-        target.timeout = target.broker_timeout = 0.2
+        target.timeout = 0.2
+        target.broker_timeout = 0.2
         losses = await row_losses(target, {"t": {"iceberg.retention.ms": "1"}, "u": {"segment.ms": "1"}})
     assert list(losses) == ["t"]
     assert "could not be counted" in losses["t"]
@@ -283,8 +287,10 @@ def test_behind_a_proxy_with_tls_the_files_are_read_with_tls(lake):
 def test_a_restored_cluster_has_the_rows_from_before_a_wrong_update_or_reports_a_gap(tmp_path):
     """The point's version of `legacy` is deleted, as a writer did before 0.14.0."""
     with running_lake(tmp_path / "old") as old:
-        exact, legacy = archive(old), archive(old)
-        point, versions = back_up(old), list(folder_of(old, legacy).glob("metadata/*.json"))
+        exact = archive(old)
+        legacy = archive(old)
+        point = back_up(old)
+        versions = list(folder_of(old, legacy).glob("metadata/*.json"))
         for topic in (exact, legacy):
             old.produce(topic, (b"1", {"n": -1}))
             old.flush(topic)

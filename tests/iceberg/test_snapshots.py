@@ -17,7 +17,8 @@ from kraft.iceberg.table import new_table
 from tests.example_counts import scaled
 from tests.iceberg.test_upkeep import MemoryFiles, Scene
 
-ADDED, DELETED = 1, 2
+ADDED = 1
+DELETED = 2
 
 
 async def test_the_added_and_deleted_entries_lead_from_each_snapshot_to_the_next():
@@ -25,7 +26,8 @@ async def test_the_added_and_deleted_entries_lead_from_each_snapshot_to_the_next
     await scene.commit(*((b"%d" % key, "first") for key in range(10)))
     for pair in ((b"0", None), (b"1", "second"), (b"1", None), (b"2", None)):
         await scene.commit(pair)
-    table, live = scene.writer.table, set()
+    table = scene.writer.table
+    live = set()
 
     def read(path):
         return fastavro.reader(io.BytesIO(scene.files[table.name_in_folder(path)]))
@@ -93,7 +95,8 @@ def test_the_statistics_of_a_nested_field_agree_with_its_values(kind, data):
     assert bool(file.lower_bounds) == bool(filled and not nans)
     for bounds, extreme in ((file.lower_bounds, min), (file.upper_bounds, max)):
         if bounds:
-            bound, value = from_bytes(iceberg_type, bounds[5]), extreme(filled)
+            bound = from_bytes(iceberg_type, bounds[5])
+            value = extreme(filled)
             is_long = isinstance(value, str | bytes) and len(value) > statistics.BOUND_LENGTH
             assert bound == (extreme(bound, value) if is_long else value)
 

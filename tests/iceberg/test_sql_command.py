@@ -144,10 +144,12 @@ def transactional(lake, name):
 
 
 def test_a_join_sees_whole_transactions_of_overlapping_producers(lake):
-    topics, done = [lake.topic(partitions=2, enabled=False) for _ in range(2)], threading.Event()
+    topics = [lake.topic(partitions=2, enabled=False) for _ in range(2)]
+    done = threading.Event()
 
     def write(name):
-        producer, number = transactional(lake, name), 0
+        producer = transactional(lake, name)
+        number = 0
         while not done.is_set():
             number += 1
             producer.begin_transaction()
@@ -169,7 +171,8 @@ def test_a_join_sees_whole_transactions_of_overlapping_producers(lake):
 
 
 def test_a_query_names_the_records_behind_an_open_transaction(lake):
-    topic, producer = lake.topic(enabled=False), transactional(lake, "slow")
+    topic = lake.topic(enabled=False)
+    producer = transactional(lake, "slow")
     producer.begin_transaction()
     producer.produce(topic, b"{}")
     producer.flush(PATIENCE)
@@ -194,7 +197,8 @@ def test_the_prompt_goes_on_after_an_error_and_recalls_whole_queries(lake):
 
 
 def test_a_query_takes_a_default_from_the_latest_schema(lake):
-    topic, fields = lake.topic(), [{"name": "n", "type": "int"}]
+    topic = lake.topic()
+    fields = [{"name": "n", "type": "int"}]
 
     def register(*added):
         return lake.register(topic, "avsc", {"type": "record", "name": "Row", "fields": [*fields, *added]})

@@ -38,7 +38,9 @@ class MemoryFiles(dict):
 
 class Scene:
     def __init__(self, **settings):
-        self.files, self.now_ms, self.offset = MemoryFiles(), 10**12, 0
+        self.files = MemoryFiles()
+        self.now_ms = 10**12
+        self.offset = 0
         self.settings = TableSettings(**settings)
         self.writer = TableWriter(new_table("folder"), self.files, self._swap, lambda: self.now_ms)
 
@@ -68,7 +70,8 @@ class Scene:
 
     async def sweep(self):
         """The backup's expiry, if the oldest restore point is of this moment."""
-        store, prefix = MemoryStore(), "iceberg/folder/"
+        store = MemoryStore()
+        prefix = "iceberg/folder/"
         store.objects = {prefix + name: data for name, data in self.files.items()}
         tables = {"folder": IcebergTableRecord("folder", UUID(int=1), store.url, 0, self.pointer)}
         now = TablesAt(tables, tables, keeps_files=True)
@@ -89,7 +92,8 @@ class Scene:
         for snapshot in table.snapshots[:: max(1, len(table.snapshots) // 5)]:
             earlier = table._replace(manifests=read_manifests(self.files, table, snapshot))
             assert set(earlier.file_names()) <= self.files.keys()
-        draft, texts = Draft(self.files, table), []
+        draft = Draft(self.files, table)
+        texts = []
         for path in draft.data:
             deletes = (
                 self.read(table.name_in_folder(draft.deletes[path].file_path))
@@ -112,7 +116,8 @@ class Scene:
     "commits", [pytest.param(500, marks=pytest.mark.simulation), pytest.param(10_000, marks=pytest.mark.long)]
 )
 async def test_many_commits_leave_a_bounded_number_of_files_and_snapshots(commits):
-    scene, most_files = Scene(), 0
+    scene = Scene()
+    most_files = 0
     for number in range(commits):
         await scene.commit((None, f"{number:05}"))
         most_files = max(most_files, len(scene.files))
@@ -127,7 +132,9 @@ async def test_many_commits_leave_a_bounded_number_of_files_and_snapshots(commit
 
 
 async def test_upserts_agree_with_a_dictionary_through_merges():
-    scene, model, chance = Scene(has_upserts=True), {}, random.Random(0)
+    scene = Scene(has_upserts=True)
+    model = {}
+    chance = random.Random(0)
     for _ in range(20):
         pairs = [(b"%d" % chance.randrange(40), chance.choice([None, "a", "b", "c"])) for _ in range(5)]
         await scene.commit(*pairs)

@@ -120,7 +120,8 @@ async def test_the_rows_decide_about_columns_without_origins(rows, expected, war
 
 
 async def test_decimals_of_two_scales_are_one_column():
-    topic, numbers = QueriedTopic(), [Decimal("12345678.25"), Decimal("0.0001")]
+    topic = QueriedTopic()
+    numbers = [Decimal("12345678.25"), Decimal("0.0001")]
     for number, precision, scale in zip(numbers, (10, 12), (2, 4), strict=True):
         kind = {"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale}
         await write_avro(topic, record(v=kind), {"v": number})
@@ -146,8 +147,10 @@ async def test_values_of_databases(changes, expected):
 
 @pytest.mark.parametrize("step", [1, -1])
 async def test_avro_aliases_and_defaults(step):
-    topic, newer = QueriedTopic(), record(cents="int", currency="string")
-    newer["fields"][0]["aliases"], newer["fields"][1]["default"] = ["amount"], "EUR"
+    topic = QueriedTopic()
+    newer = record(cents="int", currency="string")
+    newer["fields"][0]["aliases"] = ["amount"]
+    newer["fields"][1]["default"] = "EUR"
     for version in [(record(amount="int"), {"amount": 1}), (newer, {"cents": 2, "currency": "USD"})][::step]:
         await write_avro(topic, *version)
     await write_avro(topic, record("Click", page="string"), {"page": "/"})

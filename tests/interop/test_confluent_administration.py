@@ -81,6 +81,8 @@ def test_credentials_are_kept(admin: AdminClient) -> None:
 
 
 def test_there_are_no_acls(admin: AdminClient) -> None:
-    literal, read, allow = ResourcePatternType.LITERAL, AclOperation.READ, AclPermissionType.ALLOW
+    literal = ResourcePatternType.LITERAL
+    read = AclOperation.READ
+    allow = AclPermissionType.ALLOW
     acl = AclBinding(ResourceType.TOPIC, "t", literal, "User:a", "*", read, allow)
     assert failure(lambda: done(admin.create_acls([acl]))) == "SECURITY_DISABLED"

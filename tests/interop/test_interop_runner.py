@@ -66,7 +66,9 @@ def test_an_unexpected_outcome_is_a_difference() -> None:
 
 
 def test_the_recorded_differences_are_the_known_ones() -> None:
-    ours, kafka, known = Recording.read(OURS), Recording.read(KAFKA), known_differences()
+    ours = Recording.read(OURS)
+    kafka = Recording.read(KAFKA)
+    known = known_differences()
     found = [
         each
         for client in ours.clients

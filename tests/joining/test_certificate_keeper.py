@@ -37,7 +37,8 @@ def shakes_hands(store: Path, _content: str, trusted: str, host: str) -> bool:
     server.load_cert_chain(store)
     client = ssl.create_default_context(cadata=trusted)
     client.verify_flags |= ssl.VERIFY_X509_STRICT
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    there = ssl.MemoryBIO()
+    back = ssl.MemoryBIO()
     calling = client.wrap_bio(back, there, server_hostname=host)
     for side in (calling, server.wrap_bio(there, back, server_side=True), calling):
         try:
@@ -54,8 +55,10 @@ class Member:
     voters = 3
 
     def __init__(self, cluster: Cluster, directory: Path, flags: tuple[str, ...] = ()) -> None:
-        self.cluster, self.directory = cluster, directory
-        self.is_on = self.is_served = True
+        self.cluster = cluster
+        self.directory = directory
+        self.is_on = True
+        self.is_served = True
         self.skew = 0.0
         stored = MembershipFile(1, "c", ClusterSecrets("s" * 16, b"", b""), directory.name, is_secure=True)
         write_membership(str(directory), stored)
@@ -102,7 +105,8 @@ class Cluster:
     """Three members, whose authority was made `age` days ago. `days` moves all clocks."""
 
     def __init__(self, root: Path, age: float = 0) -> None:
-        self.elapsed = self.days = 0.0
+        self.elapsed = 0.0
+        self.days = 0.0
         self.questions = 0
         self.members = [Member(self, root / name) for name in "abc"]
         founded = datetime.now(UTC) - timedelta(days=age)
@@ -157,7 +161,8 @@ async def test_a_clock_outside_the_authoritys_time_gets_one_line_and_changes_no_
 ) -> None:
     cluster = Cluster(tmp_path)
     node = cluster.members[0]
-    node.skew, before = days * DAY, node.contents()
+    node.skew = days * DAY
+    before = node.contents()
     await cluster.run(3)
     (line,) = logged(caplog, "certificate.not_renewed")
     assert "Correct the clock" in line
@@ -230,7 +235,9 @@ async def test_one_command_replaces_the_authority_and_gives_clients_time(tmp_pat
     cluster.days = 6.9
     await cluster.run(4)
     assert all(each.trusted == both and each.is_accepted_by(old) for each in (a, b, c))
-    a.is_on, cluster.days = False, 7.1  # the others go on without the node that has begun
+    # The others go on without the node that has begun.
+    a.is_on = False
+    cluster.days = 7.1
     await cluster.run()
     assert all(each.trusted == both and not each.is_accepted_by(old) for each in (b, c))
     assert b.folder.of_other_authorities() == []
@@ -250,7 +257,8 @@ async def test_one_command_replaces_the_authority_and_gives_clients_time(tmp_pat
 async def test_a_node_that_nobody_calls_fetches_the_authority_that_it_has_missed(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     a, _, c = cluster.members
-    c.is_on = c.is_served = False
+    c.is_on = False
+    c.is_served = False
     await a.rollover("start", "--wait", "0")
     await cluster.run()
     await c.keeper.check()
@@ -324,7 +332,8 @@ async def test_a_trust_store_without_the_nodes_authority_is_logged_and_does_not_
 
     for name in ("ca.pem", "ca.key"):
         shutil.copy(b.folder.path / name, a.folder.path)
-    old, cluster.days = cluster.issuers(), 8
+    old = cluster.issuers()
+    cluster.days = 8
     await cluster.run()
     assert cluster.issuers() == old, "no node trusts the new authority yet"
     assert "Start the rollover again" in logged(caplog, "rollover.waiting")[-1]
@@ -364,7 +373,8 @@ def company_authority(
     name: str, above: CertifiedKey | None = None, *more: x509.ExtensionType
 ) -> CertifiedKey:
     """An authority as other tools make it: RSA, and with a key identifier that is not the key's SHA-1."""
-    key, subject = rsa.generate_private_key(65537, 2048), x509.Name.from_rfc4514_string(f"CN={name},O=Shop")
+    key = rsa.generate_private_key(65537, 2048)
+    subject = x509.Name.from_rfc4514_string(f"CN={name},O=Shop")
     start, end = Validity.days(900)
     issuer = above.certificate.subject if above else subject
     builder = x509.CertificateBuilder(issuer, subject, key.public_key(), next(_SERIALS), start, end)
@@ -382,7 +392,9 @@ def company_authority(
 
 
 async def test_a_cluster_moves_between_intermediates_of_the_operators_root(tmp_path: Path) -> None:
-    cluster, root, file = Cluster(tmp_path), company_authority("root"), tmp_path / "own.pem"
+    cluster = Cluster(tmp_path)
+    root = company_authority("root")
+    file = tmp_path / "own.pem"
     for name in ("first", "second"):
         own = company_authority(name, root)
         file.write_text(own.pem)
@@ -395,7 +407,8 @@ async def test_a_cluster_moves_between_intermediates_of_the_operators_root(tmp_p
 
 
 async def test_a_cluster_is_founded_with_the_operators_authority(tmp_path: Path) -> None:
-    node, root = Cluster(tmp_path).members[0], company_authority("root")
+    node = Cluster(tmp_path).members[0]
+    root = company_authority("root")
     shutil.rmtree(node.folder.path)
     (tmp_path / "own.pem").write_text(root.pem)
     await kraft("certificates", "authority", "--from", tmp_path / "own.pem", "--dir", node.folder.path)
@@ -405,7 +418,8 @@ async def test_a_cluster_is_founded_with_the_operators_authority(tmp_path: Path)
 
 
 async def test_an_authority_that_nodes_cannot_use_is_refused(tmp_path: Path) -> None:
-    root, valid = company_authority("root"), Validity.days(9)
+    root = company_authority("root")
+    valid = Validity.days(9)
     narrow = x509.NameConstraints([x509.DNSName("example.com")], None)
     texts = {
         "lacks a certificate or its key": root.certificate_pem,

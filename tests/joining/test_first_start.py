@@ -95,7 +95,8 @@ def test_a_member_that_has_lost_its_address_waits_for_the_network(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The loopback interface stands for a bridge of containers, and later for the machine's network."""
-    routes, looks = Path("routes"), []
+    routes = Path("routes")
+    looks = []
     routes.write_text("Iface\nlo 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0")
     monkeypatch.setattr(own_host, "_ROUTES", routes)
     monkeypatch.setattr(own_host, "_is_routable", lambda _: True)
@@ -271,7 +272,8 @@ def test_only_the_folders_that_hold_nothing_but_secrets_are_private() -> None:
 
 
 def test_a_founder_keeps_its_identity_and_founds_only_while_it_is_alone() -> None:
-    first, again = enter("--init"), enter("--init")
+    first = enter("--init")
+    again = enter("--init")
     assert (first.node_id, first.cluster.cluster_id) == (1, again.cluster.cluster_id)
     assert first.cluster.secret == again.cluster.secret
     assert first.settings["autopilot.enable"] is first.settings["controller.quorum.standalone"] is True
@@ -341,7 +343,9 @@ def test_a_damaged_membership_is_not_replaced() -> None:
 
 
 def test_a_secure_node_renews_its_certificate_alone() -> None:
-    config, files, now = enter("--init --secure"), SecureFiles("data"), datetime.now(UTC)
+    config = enter("--init --secure")
+    files = SecureFiles("data")
+    now = datetime.now(UTC)
     assert dict(config.network.protocols) == {
         "CLIENTS": SecurityProtocol.SASL_SSL,
         "NODE": SecurityProtocol.SSL,

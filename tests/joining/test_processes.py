@@ -203,7 +203,8 @@ async def test_a_machine_joins_once_and_answers_for_its_processes(tmp_path: Path
         )
         assert "only 2 machine(s)" in " ".join(refused.split())
 
-        at, plan = f"--bootstrap-server={second.bootstrap}", tmp_path / "plan.json"
+        at = f"--bootstrap-server={second.bootstrap}"
+        plan = tmp_path / "plan.json"
         await kraft("topics", "create", "t", "--replication-factor=2", at)
         await kraft("produce", "t", "one", at)
         await kraft("copy", "t", "--as=u", "--execute", at)  # its journal cannot have three replicas

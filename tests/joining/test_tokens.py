@@ -31,7 +31,9 @@ from kraft.server.joining.tokens import JoinToken, founding_token, parse_token, 
 from kraft.server.transport.errors import ProtocolError
 from metadata.records import JoinTokenRecord
 
-A, B, C = Address("a", 9093), Address("::1", 9095), Address("10.0.0.3", 9093)
+A = Address("a", 9093)
+B = Address("::1", 9095)
+C = Address("10.0.0.3", 9093)
 TOKEN = JoinToken((A, B, C), "odd id/1", b"s" * 32, 3, is_secure=True, authority="ab" * 32)
 SECRETS = ClusterSecrets("the secret of the links", b"k" * 32, b"f" * 32, "the password")
 QUESTION = Question(Application(C, "attempt"))
@@ -101,12 +103,14 @@ def test_each_rotation_gives_another_secret() -> None:
 
 
 def test_a_former_node_cannot_compute_the_token_of_a_changed_cluster_secret() -> None:
-    changed, rotation = replace(SECRETS, link_secret="the next secret"), JoinTokenRecord(1, b"salt")
+    changed = replace(SECRETS, link_secret="the next secret")
+    rotation = JoinTokenRecord(1, b"salt")
     assert changed.token_secret(rotation) != SECRETS.token_secret(rotation)
 
 
 def test_only_the_asking_node_reads_a_grant() -> None:
-    asking, granted = Asking(TOKEN, QUESTION), Granted(2, SECRETS, (A,))
+    asking = Asking(TOKEN, QUESTION)
+    granted = Granted(2, SECRETS, (A,))
     answering = Answering(TOKEN, asking.request)
     assert answering.question == QUESTION
     response = answering.response(granted)
@@ -143,7 +147,10 @@ def test_a_malformed_request_is_refused(body: bytes) -> None:
         Answering(TOKEN, body)
 
 
-ME, OTHER, THIRD, DEAD = Waiting("me"), Waiting("other"), Waiting("third"), Silent("connection refused")
+ME = Waiting("me")
+OTHER = Waiting("other")
+THIRD = Waiting("third")
+DEAD = Silent("connection refused")
 UNREACHABLE = Refused("cannot reach", is_unreachable=True)
 
 

@@ -51,7 +51,8 @@ def test_assignments_are_read_back(owned: tuple[tuple[str, tuple[int, ...]], ...
 
 def test_the_bytes_are_those_of_other_clients() -> None:
     topic = struct.pack(">h", 1) + b"t"
-    count, nothing = struct.pack(">i", 1), struct.pack(">i", -1)
+    count = struct.pack(">i", 1)
+    nothing = struct.pack(">i", -1)
     subscription = struct.pack(">h", 3) + count + topic + nothing + struct.pack(">ii", 0, -1) + b"\xff\xff"
     assert write_subscription(Subscription(3, ("t",))) == subscription
     assignment = struct.pack(">h", 1) + count + topic + struct.pack(">iii", 2, 0, 5) + nothing

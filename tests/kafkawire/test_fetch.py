@@ -285,7 +285,8 @@ def test_response_is_byte_for_byte_that_of_kio(
     payloads = [part for part in parts if not isinstance(part, bytes)]
     assert payloads == [result.records for result in results if result.records.size]
     if version < 7:
-        error_code, session_id = 0, 0
+        error_code = 0
+        session_id = 0
     expected = [result_in_version(version, result) for result in results]
     read = decode_fetch_response(version, memoryview(frame)[4:])
     for index, result in enumerate(read.results):

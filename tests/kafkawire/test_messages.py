@@ -153,7 +153,8 @@ def test_request_incomplete_anywhere_is_refused(
 @pytest.mark.parametrize(("key", "version"), EVERY_VERSION)
 def test_flexible_versions_are_those_of_the_schema(kio_oracle: Any, key: int, version: int) -> None:
     api = APIS[key]
-    request, response = kio_oracle.request_class(key, version), kio_oracle.response_class(key, version)
+    request = kio_oracle.request_class(key, version)
+    response = kio_oracle.response_class(key, version)
     assert request.__flexible__ is response.__flexible__ is api.is_flexible(version)
     assert request.__name__ == api.name + "Request"
 
@@ -246,7 +247,8 @@ def test_coordinator_keys_and_results_stand_in_one_place(version: int) -> None:
 @pytest.mark.parametrize("version", range(2, 10))
 def test_fetched_offsets_stand_in_one_place(version: int) -> None:
     key = ApiKey.OFFSET_FETCH
-    request_class, response_class = messages.request_class(key), messages.response_class(key)
+    request_class = messages.request_class(key)
+    response_class = messages.response_class(key)
     asked = request_class.OffsetFetchRequestGroup
     for topics in (None, [asked.OffsetFetchRequestTopics(name="t", partition_indexes=[2])]):
         groups = [asked(group_id="g", topics=topics)]

@@ -14,7 +14,8 @@ from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
 from logstore.steps import run
 from tests.example_counts import scaled
 
-ID, GUID = b"\0\0\0\0\7", b"\1" + bytes(range(16))
+ID = b"\0\0\0\0\7"
+GUID = b"\1" + bytes(range(16))
 FIELDS = st.none() | st.builds(
     bytes.__add__,
     st.sampled_from([b"", ID, ID[:4], GUID, GUID[:9]]),
@@ -34,7 +35,8 @@ def scan(records, field="value", known=()):
 
 
 def is_valid(record, field):
-    data, header = getattr(record, field), dict(record.headers).get(f"__{field}_schema_id")
+    data = getattr(record, field)
+    header = dict(record.headers).get(f"__{field}_schema_id")
     return data is None or (data if header is None else header).startswith((ID, GUID))
 
 

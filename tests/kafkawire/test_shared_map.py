@@ -20,7 +20,8 @@ def test_every_version_equals_its_dict_and_any_two_versions_can_be_compared(batc
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(shared_map, "PAGE_SIZE", 3)
         for batch in batches:
-            writer, model = MapWriter(versions[-1][0]), dict(versions[-1][1])
+            writer = MapWriter(versions[-1][0])
+            model = dict(versions[-1][1])
             for key, value in batch:
                 if value is None:
                     writer.remove(key)
@@ -61,7 +62,8 @@ def test_short_lived_keys_leave_no_cost_behind():
         writer.set("kept", 2)
         return calls_of(lambda: changed_keys(shared, writer.result)), len(writer.result._pages)
 
-    fresh = churned = SharedMap.of([("kept", 1)])
+    fresh = SharedMap.of([("kept", 1)])
+    churned = fresh
     for number in range(1000):
         writer = MapWriter(churned)
         writer.set(number, 0)

@@ -320,7 +320,8 @@ def test_a_compose_cluster_without_a_secret_warns_and_a_single_node_admits_nobod
         variables = {"KAFKA_NODE_ID": node_id, "KAFKA_CONTROLLER_QUORUM_VOTERS": voters, "CLUSTER_ID": "c"}
         return build_config(from_environment(variables | more))
 
-    first, second = container("101", VOTERS), container("102", VOTERS)
+    first = container("101", VOTERS)
+    second = container("102", VOTERS)
     assert (first.cluster, first.cluster.cluster_id) == (second.cluster, "c")
     assert "NODES ARE NOT AUTHENTICATED" in first.warnings[0]
     assert container("101", VOTERS, KAFKA_CLUSTER_SECRET=SECRET).warnings == ()

@@ -16,8 +16,11 @@ from kraft.process.repeated_lines import RepeatedLines
 
 @pytest.fixture(autouse=True)
 def logging_as_before() -> Iterator[None]:
-    root, ours = logging.getLogger(), logging.getLogger("kraft")
-    handlers, level, our_level = root.handlers[:], root.level, ours.level
+    root = logging.getLogger()
+    ours = logging.getLogger("kraft")
+    handlers = root.handlers[:]
+    level = root.level
+    our_level = ours.level
     yield
     root.handlers[:] = handlers
     root.setLevel(level)
@@ -74,7 +77,8 @@ def test_other_libraries_are_logged_from_warning_up() -> None:
 
 
 def test_configuring_again_replaces() -> None:
-    first, second = io.StringIO(), io.StringIO()
+    first = io.StringIO()
+    second = io.StringIO()
     configure_logging(LogFormat.HUMAN, stream=first)
     configure_logging(LogFormat.HUMAN, stream=second, level=logging.ERROR)
     Events("node").info("node.quiet")

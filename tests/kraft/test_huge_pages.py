@@ -42,7 +42,8 @@ def test_what_is_gathered_stays_as_it_was() -> None:
         pattern = bytes(range(256)) * (len(memory) // 256)
         memory[:] = pattern
         address = ctypes.addressof(ctypes.c_char.from_buffer(memory))
-        first, last = -(-address // HUGE_PAGE) * HUGE_PAGE, (address + len(memory)) // HUGE_PAGE * HUGE_PAGE
+        first = -(-address // HUGE_PAGE) * HUGE_PAGE
+        last = (address + len(memory)) // HUGE_PAGE * HUGE_PAGE
         assert (first, last) in huge_pages._full_ranges(Path("/proc/self/smaps").read_text())
         gathered = move_heap_to_huge_pages()
         assert gathered % HUGE_PAGE == 0

@@ -40,7 +40,8 @@ def disk():
 @pytest.mark.parametrize("path", [META, f"{META}.copy"])
 def test_each_flipped_bit_is_repaired(disk, path):
     start(disk)
-    owner, files = read_meta_properties(disk, "/data"), texts(disk)
+    owner = read_meta_properties(disk, "/data")
+    files = texts(disk)
     for bit in range(8 * len(files[path])):
         disk.flip_bit(path, bit)
         assert read_meta_properties(disk, "/data") == owner
@@ -62,7 +63,8 @@ def test_no_copy_is_written_while_an_earlier_release_may_return(disk):
 
 
 def test_a_damaged_membership_is_read_from_its_private_copy(tmp_path):
-    directory, path = str(tmp_path), tmp_path / "membership.json"
+    directory = str(tmp_path)
+    path = tmp_path / "membership.json"
     member = MembershipFile(2, "cluster", ClusterSecrets("secret", b"key", b"token"), "host")
     write_membership(directory, member)
     keep_membership_copy(directory)

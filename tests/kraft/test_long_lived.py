@@ -56,7 +56,8 @@ class Cycle:
 
 def test_frozen_garbage_is_freed_in_small_steps_and_live_suspects_stay() -> None:
     gc.freeze()
-    shared, alive = Cycle(), Cycle("kept")
+    shared = Cycle()
+    alive = Cycle("kept")
     cycles = [Cycle(Cycle((shared, alive))) for _ in range(4 * OBJECTS_PER_STEP)]
     left = weakref.WeakSet([shared, *cycles, *(cycle.payload for cycle in cycles)])
     objects = gc.get_objects()
@@ -75,7 +76,8 @@ def test_a_running_node_frees_a_frozen_cycle_and_leaves_the_others_frozen(
 ) -> None:
     monkeypatch.setattr(long_lived, "THAW_INTERVAL", 0.0)
     monkeypatch.setattr(long_lived, "SETTLING_TIME", 0.0)
-    cycle, alive = Cycle(), Cycle()
+    cycle = Cycle()
+    alive = Cycle()
     monkeypatch.setattr(Cycle, "reachable", alive, raising=False)
     gc.freeze()
     seen = weakref.ref(cycle)

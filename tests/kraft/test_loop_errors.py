@@ -16,7 +16,8 @@ from tests.transport.test_transport_tls import security
 
 
 async def cancel_a_dial(peer_answers: bool) -> None:
-    loop, tls = asyncio.get_running_loop(), security().tls
+    loop = asyncio.get_running_loop()
+    tls = security().tls
     loop.set_exception_handler(report_loop_error)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         caller = socket.create_connection(listening.getsockname())

@@ -6,14 +6,16 @@ from kraft.server.system.loop_load import BUSY_FOR, LoopLoad
 
 
 async def test_the_verdict_follows_the_load() -> None:
-    now = computed = 0.0
+    now = 0.0
+    computed = 0.0
     load = LoopLoad(lambda: now, lambda: computed)
 
     def verdicts(share: float, seconds: float) -> list[bool]:
         nonlocal now, computed
         found = []
         for _ in range(round(seconds / 0.005)):
-            now, computed = now + 0.005, computed + 0.005 * share
+            now = now + 0.005
+            computed = computed + 0.005 * share
             found.append(load.is_busy())
         return found
 

@@ -53,7 +53,8 @@ def waits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.linux
 async def test_rolls_and_retention_leave_the_waiting_to_threads(tmp_path: Path, waits: list[str]) -> None:
-    storage, config = NodeStorage(), LogConfig(segment_bytes=1000, retention_bytes=1, keeps_manifest=True)
+    storage = NodeStorage()
+    config = LogConfig(segment_bytes=1000, retention_bytes=1, keeps_manifest=True)
     log = Log.open(storage, str(tmp_path), config, now_ms=0, new=True)
     for offset in range(0, 8, 2):
         log.append_as_leader(build_batch([(0, None, bytes(400))] * 2), 0, 0)
@@ -74,7 +75,8 @@ async def test_pending_files_are_bounded_and_give_way_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_storage, "MOST_PENDING", 2)
-    storage, goes_on = NodeStorage(), threading.Event()
+    storage = NodeStorage()
+    goes_on = threading.Event()
     storage._thread.submit(goes_on.wait)
     try:
         for _ in range(5):
@@ -87,7 +89,8 @@ async def test_pending_files_are_bounded_and_give_way_on_a_full_disk(
 
 @pytest.mark.linux
 def test_other_threads_free_only_large_files_themselves(tmp_path: Path) -> None:
-    storage, goes_on = NodeStorage(), threading.Event()
+    storage = NodeStorage()
+    goes_on = threading.Event()
     storage._thread.submit(goes_on.wait)
     try:
         for name, size in (("small", 1), ("large", node_storage.LARGE_FILE)):

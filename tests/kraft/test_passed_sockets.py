@@ -14,7 +14,8 @@ from kraft.system.passed_sockets import ChildConnector
 
 @pytest.mark.parametrize("is_received", [True, False])
 async def test_the_senders_copy_lasts_until_the_child_has_the_socket_or_ends(monkeypatch, is_received):
-    sent, send = [], children.send_socket
+    sent = []
+    send = children.send_socket
     monkeypatch.setattr(children, "send_socket", lambda *given: (sent.append(given[1]), send(*given)))
     control, of_child = socket.socketpair()
     with of_child, closing(ChildConnector(None, control)) as connector, connector.connect() as ours:

@@ -10,10 +10,12 @@ from kraft.system.shielding import shielded
 
 
 async def test_a_failure_after_a_waiter_has_left_reaches_only_the_other_waiter():
-    loop, reports = asyncio.get_running_loop(), []
+    loop = asyncio.get_running_loop()
+    reports = []
     loop.set_exception_handler(lambda _, context: reports.append(context))
     inner = loop.create_future()
-    leaving, staying = shielded(inner), shielded(inner)
+    leaving = shielded(inner)
+    staying = shielded(inner)
     leaving.cancel()
     await asyncio.wait([leaving])
     inner.set_exception(LookupError())
@@ -24,7 +26,8 @@ async def test_a_failure_after_a_waiter_has_left_reaches_only_the_other_waiter()
 
 async def test_a_result_and_a_cancellation_are_passed_on():
     loop = asyncio.get_running_loop()
-    answered, cancelled = loop.create_future(), loop.create_future()
+    answered = loop.create_future()
+    cancelled = loop.create_future()
     outers = shielded(answered), shielded(cancelled)
     answered.set_result(7)
     cancelled.cancel()

@@ -22,7 +22,8 @@ from tests.served_logs import take_step
 
 NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(keeps_manifest=True, segment_ms=1000, retention_ms=-1, file_delete_delay_ms=0)
-MARKER, END = 9, 13
+MARKER = 9
+END = 13
 DATA = [offset for offset in range(END) if offset != MARKER]
 
 
@@ -78,7 +79,8 @@ def test_only_the_records_below_the_start_go_even_with_a_power_loss_at_any_step(
     for steps in count():
         storage = disk_with(DIRECTORY, steps)
         log = prepared(storage, start)
-        before, erasing = state(log), log.erasure.erase(start, END)
+        before = state(log)
+        erasing = log.erasure.erase(start, END)
         taken = len([take_step(log, step) for step in islice(erasing, steps)])
         assert state(log) == before
         storage.crash()

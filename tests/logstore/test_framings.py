@@ -24,7 +24,8 @@ from logstore.steps import run
 Framing = Callable[[bytes], bytes]
 GZIP, SNAPPY, LZ4, ZSTD = list(Compression)[1:]
 SKIPPED = pack("<II", 0x184D2A50, 3) + b"abc"
-LZ4_HEADER, LZ4_END = compress(LZ4, b"")[:7], bytes(4)
+LZ4_HEADER = compress(LZ4, b"")[:7]
+LZ4_END = bytes(4)
 XERIAL_HEADER = compress(SNAPPY, b"")
 
 
@@ -96,7 +97,8 @@ def test_a_framing_that_both_clients_read_is_accepted(open_log, name: str, recor
 @both_sizes
 @pytest.mark.parametrize("name", UNREADABLE)
 def test_a_framing_that_stops_a_client_is_refused(open_log, name: str, records: int) -> None:
-    log, (codec, framing) = open_log(), UNREADABLE[name]
+    log = open_log()
+    (codec, framing) = UNREADABLE[name]
     with pytest.raises(KafkaError, match=r"(?i)gzip data|snappy block|lz4"):
         # The framing of lz4 is checked in each batch, and not only in a sample.
         append(log, framed(codec, framing, records), Origin.CLIENT if codec is LZ4 else Origin.SAMPLED)

@@ -64,7 +64,8 @@ def test_a_small_batch_is_written_at_once(log: Log) -> None:
 
 @both_roles
 def test_a_large_batch_counts_only_after_its_write(log: Log, memory, role: str) -> None:
-    queued, ends_seen = append_large(log, role), []
+    queued = append_large(log, role)
+    ends_seen = []
     queued.on_appended = lambda: ends_seen.append(log.end_offset)
     assert memory.open(SEGMENT).size() == 0
     jobs = queued_jobs(log)
@@ -189,7 +190,8 @@ def begun(open_log) -> Log:
 
 
 def test_batches_that_arrive_during_a_write_share_the_next_job(begun: Log) -> None:
-    queued, jobs = [begun.append_as_leader(batch(sequence=1), 0, 1)], queued_jobs(begun)
+    queued = [begun.append_as_leader(batch(sequence=1), 0, 1)]
+    jobs = queued_jobs(begun)
     running = next(jobs)
     queued += [begun.append_as_leader(batch(sequence=each), 0, 1) for each in (2, None, 3)]
     run_job(running)
@@ -236,8 +238,10 @@ def test_a_corrupt_batch_does_not_harm_the_queued_batches(begun: Log) -> None:
 
 
 def test_a_failed_write_refuses_the_batches_behind_it(begun: Log, memory) -> None:
-    size, memory.capacity = memory.open(SEGMENT).size(), memory.used + 3 * LARGE // 2
-    queued, jobs = [append_large(begun, "leader"), append_large(begun, "leader")], queued_jobs(begun)
+    size = memory.open(SEGMENT).size()
+    memory.capacity = memory.used + 3 * LARGE // 2
+    queued = [append_large(begun, "leader"), append_large(begun, "leader")]
+    jobs = queued_jobs(begun)
     run_job(next(jobs))
     queued.append(append_large(begun, "leader"))
     assert list(jobs) == []

@@ -63,7 +63,8 @@ def spoil_an_epoch(folder: Path) -> None:
 
 
 def repaired(folder: Path, **keywords: int) -> Log:
-    log, source = opened(folder, **keywords), opened(folder.with_name("source"))
+    log = opened(folder, **keywords)
+    source = opened(folder.with_name("source"))
     for offset in range(END):
         source.append_as_follower(batch(offset), gaps=False)
     repair_all(log, source, run)

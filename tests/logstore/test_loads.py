@@ -46,8 +46,10 @@ class ColdLog:
         self.log.integrity.end_freshness()
         self.log.integrity.expect_repairs()
         self.log.take_expired_files(NOW_MS)
-        self.cache = self.storage.cache = ForgetfulCache(random.Random(1), forgetting)
-        self.waits = self.bytes_on_loop = 0
+        self.cache = ForgetfulCache(random.Random(1), forgetting)
+        self.storage.cache = self.cache
+        self.waits = 0
+        self.bytes_on_loop = 0
         self.bad_position = -1
         self._is_in_thread = False
         read_at = MemoryFile.read_at
@@ -82,11 +84,13 @@ class ColdLog:
 
     def read_all(self, size: int = 5000) -> tuple[bytes, int]:
         """The bytes up to the end or the first damage, and the offset reached."""
-        data, offset = b"", 0
+        data = b""
+        offset = 0
         try:
             while offset < BATCHES:
                 found = self.read(offset, size)
-                data, offset = data + found.bytes(), found.next_offset
+                data = data + found.bytes()
+                offset = found.next_offset
         except KafkaError:
             assert self.log.integrity.damaged
         return data, offset
@@ -167,7 +171,8 @@ def test_a_load_at_the_end_of_a_file_does_not_shorten_a_read_after_an_append(
 
 
 def test_a_load_outlives_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    cold, woken = ColdLog(monkeypatch), []
+    cold = ColdLog(monkeypatch)
+    woken = []
     first, second = (cold.log.read_at_hand(95, 5000, BATCHES).awaited for _ in range(2))
     assert first is not None
     assert second is not None
@@ -194,7 +199,9 @@ def test_a_small_container_reads_little_ahead(
     monkeypatch: pytest.MonkeyPatch, limit: int | None, largest: int
 ) -> None:
     monkeypatch.setattr(memory_share, "_share", limit)
-    cold, offset, loads = ColdLog(monkeypatch), 0, []
+    cold = ColdLog(monkeypatch)
+    offset = 0
+    loads = []
     monkeypatch.setattr(cold_ranges, "READ_AHEAD", 1 << 20)
     while offset < BATCHES:
         offset = cold.read(offset, after=loads.append).next_offset
@@ -231,7 +238,8 @@ def test_the_systems_cache_has_written_pages_and_no_others(tmp_path: Path) -> No
 @pytest.mark.parametrize("size", [1, PIECE, 2 * PIECE + 1, BUFFER, BUFFER + 1])
 @pytest.mark.parametrize("position", [5, BUFFER])
 def test_a_sequential_fill_reads_up_to_the_end_of_the_file(tmp_path: Path, position: int, size: int) -> None:
-    storage, content = LocalStorage(), random.Random(0).randbytes(BUFFER + PIECE + 7)
+    storage = LocalStorage()
+    content = random.Random(0).randbytes(BUFFER + PIECE + 7)
     file = storage.open(f"{tmp_path}/file", create=True)
     file.write_at(0, content)
     assert bytes(storage.cache.fill(file, position, size, is_sequential=True)) == content[position:][:size]
@@ -241,7 +249,8 @@ def test_a_sequential_fill_reads_up_to_the_end_of_the_file(tmp_path: Path, posit
 
 
 def test_a_fill_reuses_only_released_memory(tmp_path: Path) -> None:
-    cache, file = SystemCache(), LocalStorage().open(f"{tmp_path}/file", create=True)
+    cache = SystemCache()
+    file = LocalStorage().open(f"{tmp_path}/file", create=True)
     file.write_at(0, b"abc")
     first, second = (cache.fill(file, position, 1, is_sequential=True) for position in (0, 1))
     assert (first, second) == (b"a", b"b")
@@ -252,7 +261,8 @@ def test_a_fill_reuses_only_released_memory(tmp_path: Path) -> None:
 
 
 def test_kept_bytes_outlast_the_next_load(monkeypatch: pytest.MonkeyPatch) -> None:
-    cold, buffer = ColdLog(monkeypatch), bytearray(1 << 20)
+    cold = ColdLog(monkeypatch)
+    buffer = bytearray(1 << 20)
 
     class OneBuffer(ForgetfulCache):
         def fill(self, file: Any, position: int, size: int, *, is_sequential: bool) -> memoryview:
@@ -261,7 +271,8 @@ def test_kept_bytes_outlast_the_next_load(monkeypatch: pytest.MonkeyPatch) -> No
             return memoryview(buffer)[: len(data)]
 
     cold.storage.cache = OneBuffer(random.Random(1), 1.0)
-    first, second = cold.read(0), cold.read(42)
+    first = cold.read(0)
+    second = cold.read(42)
     assert (first.verify(), second.verify(), cold.waits) == (True, True, 0)
 
 
@@ -279,7 +290,8 @@ def test_probes_see_a_file_grow_and_shrink_at_any_position(tmp_path: Path) -> No
 
 @pytest.mark.skipif(not Path("/proc/self/maps").exists(), reason="needs /proc")
 def test_probes_keep_few_files_mapped_and_no_closed_file(tmp_path: Path) -> None:
-    storage, maps = LocalStorage(), Path("/proc/self/maps")
+    storage = LocalStorage()
+    maps = Path("/proc/self/maps")
     files = [storage.open(f"{tmp_path}/{number}", create=True) for number in range(MAX_MAPPINGS + 10)]
     for file in files:
         storage.cache.has(file, 0, 1)
@@ -290,7 +302,8 @@ def test_probes_keep_few_files_mapped_and_no_closed_file(tmp_path: Path) -> None
 
 
 def test_each_cached_read_asks_the_cache_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    cold, probes = ColdLog(monkeypatch), []
+    cold = ColdLog(monkeypatch)
+    probes = []
     monkeypatch.undo()
 
     class FullCache(PageCache):

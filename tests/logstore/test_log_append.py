@@ -32,7 +32,8 @@ def with_field(data: bytes, position: int, layout: str, value: int) -> bytes:
 
 def test_batches_are_stamped_in_place(open_log: OpenLog) -> None:
     log = open_log()
-    first, second = bytearray(batch(3)), bytearray(batch(2))
+    first = bytearray(batch(3))
+    second = bytearray(batch(2))
     assert log.append_as_leader(memoryview(first), 4, NOW_MS) == LogAppendInfo(0, 2, -1, 0, False)
     assert log.append_as_leader(second, 5, NOW_MS) == LogAppendInfo(3, 4, -1, 0, False)
     assert read_header(second)[:3] == (3, len(second) - 12, 5)
@@ -198,7 +199,8 @@ def test_a_leader_does_not_write_in_an_older_epoch(open_log: OpenLog) -> None:
 
 
 def test_a_follower_keeps_the_leaders_offsets_and_epochs(open_log: OpenLog) -> None:
-    leader, data = open_log(), b""
+    leader = open_log()
+    data = b""
     for epoch in (1, 1, 4):
         leader.append_as_leader(batch(2, size=100), epoch, NOW_MS)
     data = leader.read(0, 10_000, up_to=6).bytes()

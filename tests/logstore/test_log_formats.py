@@ -247,7 +247,8 @@ def test_the_content_of_another_checkpoint_counts_as_missing() -> None:
 
 def test_no_flipped_bit_changes_an_offset_of_a_checkpoint() -> None:
     """A raised log start deletes records, and a raised high watermark shows uncommitted records."""
-    storage, offsets = checkpoint_place(), {("a", 0): 0, ("b", 1): 120}
+    storage = checkpoint_place()
+    offsets = {("a", 0): 0, ("b", 1): 120}
     write_offsets(storage, "/d", LOG_STARTS, offsets)
     for bit in range(8 * storage.used):
         storage.flip_bit(f"/d/{LOG_STARTS}", bit)

@@ -99,7 +99,8 @@ class LogModel(RuleBasedStateMachine):
         state = self.log.producers.get(producer)
         epoch, last = (state.epoch, state.last_sequence) if state else (0, -1)
         if bump:
-            epoch, last = epoch + 1, -1
+            epoch = epoch + 1
+            last = -1
         data = build_batch(
             [(self.now, None, b"p" * 60)] * count,
             producer_id=producer,
@@ -167,8 +168,11 @@ class LogModel(RuleBasedStateMachine):
     def reset(self, forward: int) -> None:
         offset = max(0, self.end + forward)
         self.log.reset_to(offset)
-        self.batches, self.gone = [], []
-        self.reset_at = self.start = self.durable = offset
+        self.batches = []
+        self.gone = []
+        self.reset_at = offset
+        self.start = offset
+        self.durable = offset
 
     @rule(behind=st.integers(0, 20))
     def retain(self, behind: int) -> None:
@@ -230,7 +234,8 @@ class LogModel(RuleBasedStateMachine):
         durable = [batch for batch in self.visible() if batch.next <= self.durable]
         assert found[: len(durable)] == [replace(batch, producer=None) for batch in durable]
         assert all(batch.data in self.ever_written for batch in found)
-        self.batches, self.gone = found, []
+        self.batches = found
+        self.gone = []
         self.reset_at = found[0].base if found else self.log.end_offset
         self.relearn_producers()
         self.epoch = max(self.epoch, self.log.latest_epoch) + 1

@@ -54,11 +54,16 @@ class Partition:
         self._known: dict[int, Known] = {}
         self._granted: dict[int, int] = {}
         self._ended: list[tuple[int, int]] = []
-        self._end = self._high_watermark = self._now_ms = 0
+        self._end = 0
+        self._high_watermark = 0
+        self._now_ms = 0
 
     def produce(self, producer_id: int) -> None:
-        rng, known = self._rng, self._known.get(producer_id)
-        epoch, sequence, count = 1, rng.choice((0, 7, SEQUENCES - 3)), rng.randint(1, 2)
+        rng = self._rng
+        known = self._known.get(producer_id)
+        epoch = 1
+        sequence = rng.choice((0, 7, SEQUENCES - 3))
+        count = rng.randint(1, 2)
         if known is not None:
             epoch = max(0, known.epoch + rng.choice((-1, 1, *[0] * 12)))
             near = (0, known.next_sequence + 1, *(first for first, *_ in known.batches[-7:]))
@@ -98,12 +103,14 @@ class Partition:
     def _enter(self, producer_id: int, epoch: int) -> Known:
         known = self._known.setdefault(producer_id, Known(epoch))
         if epoch != known.epoch:
-            known.epoch, known.batches = epoch, []
+            known.epoch = epoch
+            known.batches = []
         known.active_ms = self._now_ms
         return known
 
     def end(self, producer_id: int) -> None:
-        rng, known = self._rng, self._known.get(producer_id, Known(0))
+        rng = self._rng
+        known = self._known.get(producer_id, Known(0))
         epoch = max(0, known.epoch + rng.choice((-1, 0, 0, 1)))
         coordinator = max(0, known.coordinator_epoch + rng.choice((-1, 0, 0, 1)))
         kind = rng.choice((ControlType.ABORT, ControlType.COMMIT))
@@ -118,7 +125,9 @@ class Partition:
             return
         self._states.check_marker(header, control)
         known = self._enter(producer_id, epoch)
-        start, known.open_at, known.coordinator_epoch = known.open_at, None, coordinator
+        start = known.open_at
+        known.open_at = None
+        known.coordinator_epoch = coordinator
         self._granted.pop(producer_id, None)
         entry = producer_id, start, self._end, min(self._open_starts(), default=self._end + 1)
         is_aborted = start is not None and kind is ControlType.ABORT
@@ -146,7 +155,8 @@ class Partition:
 
     def restart(self, _: int) -> None:
         self._states = ProducerStates([state_of(summary_of(state)) for state in self._states])
-        self._granted, self._ended = {}, []
+        self._granted = {}
+        self._ended = []
 
     def check(self) -> None:
         assert {state.producer_id for state in self._states} == self._known.keys()
@@ -158,7 +168,8 @@ class Partition:
 
 @pytest.mark.parametrize("seed", range(0, 10, stride()))
 def test_each_request_gets_the_answer_of_the_rules(seed: int) -> None:
-    partition, rng = Partition(seed), random.Random(seed)
+    partition = Partition(seed)
+    rng = random.Random(seed)
     steps = partition.produce, partition.end, partition.replicate, partition.wait, partition.restart
     for step in rng.choices(steps, (30, 4, 3, 2, 1), k=1000):
         step(rng.randrange(3))

@@ -396,7 +396,8 @@ def test_a_replay_applies_exactly_the_batches_of_its_range(open_log: OpenLog, st
     for offset in range(4):
         batch = build_batch([(NOW_MS, None, b"v")], producer_id=offset, producer_epoch=0, base_sequence=0)
         log.append_as_leader(batch, 0, NOW_MS)
-    content, states = log._content, ProducerStates()
+    content = log._content
+    states = ProducerStates()
     run(replay_range(states, content.segments.all, content.facts, start, end, content.producer_expiry))
     assert sorted(state.producer_id for state in states) == list(range(start, end))
 

@@ -90,7 +90,8 @@ def batches(log: Log) -> list[bytes]:
 def test_an_unfinished_truncation_leaves_a_prefix_of_the_old_log() -> None:
     for seed in range(60):
         served = ServedLog(seed)
-        old, end = batches(served.log), served.rng.randrange(10)
+        old = batches(served.log)
+        end = served.rng.randrange(10)
         when_ready(served.log, partial(served.log.truncate_to, end))
         served.let_thread_run()
         longest = 10 if served.log.busy() is not None else end
@@ -115,7 +116,8 @@ def test_an_append_that_overtakes_the_thread_never_meets_old_batches() -> None:
 def test_a_visible_log_start_survives_a_power_loss() -> None:
     for seed in range(100):
         served = ServedLog(seed)
-        log, rng = served.log, served.rng
+        log = served.log
+        rng = served.rng
         for _ in range(rng.randrange(12)):
             match rng.randrange(4):
                 case 0:
@@ -205,10 +207,12 @@ def test_a_truncation_keeps_a_start_inside_a_segment() -> None:
 
 
 def test_epochs_in_a_gap_survive_with_the_batch_after_the_gap() -> None:
-    starts, ends = [EpochStart(11, 12), EpochStart(12, 14)], set()
+    starts = [EpochStart(11, 12), EpochStart(12, 14)]
+    ends = set()
     for seed in range(60):
         served = ServedLog(seed)
-        served.log.config = config = replace(CONFIG, cleanup_policy="compact", segment_bytes=1000)
+        config = replace(CONFIG, cleanup_policy="compact", segment_bytes=1000)
+        served.log.config = config
         append = partial(served.log.append_as_follower, copied_batch(15, 12), epoch_starts=starts)
         served.attempt(append, partial(has_end, served.log, 17))
         served.storage.crash()
@@ -257,14 +261,16 @@ def test_a_client_learns_that_its_roll_has_no_room() -> None:
 def test_a_roll_of_a_deleted_log_writes_no_file() -> None:
     served = ServedLog(0)
     fill_segment(served)
-    work, names = next(queued_jobs(served.log)), served.storage.list("t-0")
+    work = next(queued_jobs(served.log))
+    names = served.storage.list("t-0")
     served.log.changes.abandon()
     run_job(work)
     assert served.storage.list("t-0") == names
 
 
 def test_a_deleted_log_leaves_the_work_of_another_queue_alone() -> None:
-    served, checkpoints = ServedLog(0), ChangeQueue()
+    served = ServedLog(0)
+    checkpoints = ChangeQueue()
     checkpoints.add(
         checkpoints.replace_file(served.storage, "t-0", "checkpoint", "lowered"), ChangeKind.BARRIER
     )
@@ -277,7 +283,8 @@ def test_a_deleted_log_leaves_the_work_of_another_queue_alone() -> None:
 
 
 def test_the_waiters_of_a_deleted_log_go_on() -> None:
-    served, woken = ServedLog(0), []
+    served = ServedLog(0)
+    woken = []
     fill_segment(served)
     served.log.busy().waiters[partial(woken.append, "producer")] = None
     served.log.changes.abandon()
@@ -286,7 +293,8 @@ def test_the_waiters_of_a_deleted_log_go_on() -> None:
 
 def test_a_reader_finds_a_segment_that_a_thread_is_renaming(monkeypatch: pytest.MonkeyPatch) -> None:
     served = ServedLog(0)
-    log, read = served.log, []
+    log = served.log
+    read = []
     records = log.read(0, 1, up_to=10)
     expected = records.bytes()
     log.request_start(3)

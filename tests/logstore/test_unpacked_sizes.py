@@ -111,7 +111,8 @@ def test_a_log_is_compacted_around_a_stored_batch_that_cannot_be_decoded(
     offset = 0
     while offset < log.end_offset:
         part = log.read(offset, 1, up_to=log.end_offset)
-        data, offset = part.bytes(), part.next_offset
+        data = part.bytes()
+        offset = part.next_offset
         if data[BATCH_OVERHEAD:] == undecodable()[BATCH_OVERHEAD:]:
             found.append("whole")
         else:

@@ -40,7 +40,8 @@ def searching(log: Log) -> LogSteps[object]:
 
 def longest_step(steps: LogSteps[object]) -> int:
     """The most function calls between two yields."""
-    counts, taken = [], []
+    counts = []
+    taken = []
     while "end" not in taken[-1:]:
         counts.append(calls_of(lambda: taken.append(next(steps, "end"))))
         if callable(taken[-1]):
@@ -50,7 +51,8 @@ def longest_step(steps: LogSteps[object]) -> int:
 
 def test_log_append_time_overrides_a_producers_clock_on_every_replica() -> None:
     config = LogConfig(message_timestamp_type="LogAppendTime")
-    leader, follower = Replica(config).log, Replica(config).log
+    leader = Replica(config).log
+    follower = Replica(config).log
     microseconds = NOW_MS * 1000
     batch = build_batch([(microseconds, None, b"")], producer_id=1, producer_epoch=0, base_sequence=0)
     leader.append_as_leader(batch, 0, NOW_MS)

@@ -95,7 +95,8 @@ def test_a_repair_of_the_active_segment_rolls_in_steps_for_a_thread() -> None:
     log = written(opened(storage), PLAIN, PLAIN, PLAIN)
     storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
     find_damage(log)
-    steps, names = log.repair_segment(0, 1000), storage.list("t-0")
+    steps = log.repair_segment(0, 1000)
+    names = storage.list("t-0")
     first = next(steps)
     assert storage.list("t-0") == names
     take_step(log, first)
@@ -110,7 +111,8 @@ def test_a_roll_at_any_step_of_a_repair_keeps_the_rebuilt_transactions() -> None
         _, source = (written(opened(storage, name), *batches) for name in ("t-0", "source"))
         storage.flip_bit(f"t-0/{0:020}.log", IN_SECOND_BATCH)
         storage.remove(f"t-0/{3:020}.snapshot")
-        log, steps = opened(storage, synced=3), 0
+        log = opened(storage, synced=3)
+        steps = 0
         find_damage(log)
         assert log.producers.incomplete
         assert answer(log.repair_segment(0, 1000), [source], taking(log))

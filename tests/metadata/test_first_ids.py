@@ -48,9 +48,7 @@ def test_only_ids_near_the_allocated_ids_count_as_the_clusters_own():
 
 
 def test_an_upgraded_cluster_keeps_counting_and_knows_that_its_ids_are_common():
-    upgraded, new = (
-        MetadataImage(metadata_id=CLUSTERS[0], next_producer_id=3000),
-        MetadataImage(metadata_id=CLUSTERS[0]),
-    )
+    upgraded = MetadataImage(metadata_id=CLUSTERS[0], next_producer_id=3000)
+    new = MetadataImage(metadata_id=CLUSTERS[0])
     assert (next_producer_id(upgraded), next_producer_id(new)) == (3000, first_producer_id(CLUSTERS[0]))
     assert (counts_producers_from_zero(upgraded), counts_producers_from_zero(new)) == (True, False)

@@ -35,7 +35,9 @@ from metadata.serde import MalformedError, UnknownRecordError, encode_record
 from metadata.snapshot import decode_snapshot, encode_snapshot
 from tests.counted_calls import calls_of
 
-T, U, V = UUID(int=1), UUID(int=2), UUID(int=3)
+T = UUID(int=1)
+U = UUID(int=2)
+V = UUID(int=3)
 
 
 def broker(broker_id: int, epoch: int, fenced: bool = False) -> RegisterBrokerRecord:
@@ -282,7 +284,9 @@ def test_a_delta_of_many_topics_works_out_no_hash_of_those_that_stayed(base):
     new = replay(old, [*changes, TopicRecord("many-8", V)], old.next_offset)
     delta = MetadataDelta(old, new)
     calls = calls_of(lambda: (delta.deleted_topics, delta.created_topics, delta.partitions))
-    gone, come, changed = delta.deleted_topics, delta.created_topics, delta.partitions
+    gone = delta.deleted_topics
+    come = delta.created_topics
+    changed = delta.partitions
     assert [each.topic_id for each in gone] == [topics[8]]
     assert [(each.name, each.topic_id) for each in come] == [("many-8", V)]
     assert [each.topic for each in changed] == ["many-7"]
@@ -324,7 +328,8 @@ def test_a_snapshot_that_says_the_same_asks_for_nothing(base):
 
 class Recorder:
     def __init__(self, seen: list[tuple[str, int, int]], name: str) -> None:
-        self.seen, self.name = seen, name
+        self.seen = seen
+        self.name = name
 
     def on_metadata(self, delta: MetadataDelta) -> None:
         self.seen.append((self.name, delta.old.offset, delta.new.offset))
@@ -348,7 +353,8 @@ def test_the_loader_publishes_in_order(base):
 
 def test_the_loader_starts_over_from_a_snapshot(base):
     seen: list[tuple[str, int, int]] = []
-    source, loader = MetadataLoader(), MetadataLoader()
+    source = MetadataLoader()
+    loader = MetadataLoader()
     loader.add_publisher(Recorder(seen, "one"))
     source.on_committed(batch(0, *BASE))
     loader.on_committed(batch(0, NoOpRecord()))

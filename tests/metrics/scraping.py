@@ -81,7 +81,8 @@ class KnownTraffic:
 
     async def commit(self, group: str, topic: str, *offsets: int, member_id: str = "") -> None:
         partitions = [CommittedPartition(index, offset, -1, "") for index, offset in enumerate(offsets)]
-        generation, topics = 1 if member_id else -1, [CommittedTopic(topic, None, partitions)]
+        generation = 1 if member_id else -1
+        topics = [CommittedTopic(topic, None, partitions)]
         request = OffsetCommitRequest(group, generation, member_id, None, -1, topics)
         with contextlib.closing(Coordinator(self.client, CoordinatorType.GROUP, group)) as coordinator:
             await coordinator.ask(

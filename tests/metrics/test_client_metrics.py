@@ -96,7 +96,8 @@ async def test_librdkafka_pushes_its_metrics(start) -> None:
 
 @pytest.mark.apache
 async def test_the_java_producer_pushes_cumulative_counts(start) -> None:
-    jars, cluster = await jars_of(4), await start()
+    jars = await jars_of(4)
+    cluster = await start()
     await cluster.create("orders", [1])
     await cluster.subscribe("producers", metrics="org.apache.kafka.producer.", interval_ms=200)
     arguments = ("--bootstrap-server", cluster.plan.bootstrap, "--topic", "orders")
@@ -124,7 +125,8 @@ async def test_subscriptions_are_advertised_matched_and_merged(start) -> None:
         "shops", metrics="b.", interval_ms=200_000, match="client_id=sh.p, client_source_address=127.*"
     )
     assert GET in [each.api_key for each in (await ask(cluster, ApiKey.API_VERSIONS)).api_keys]
-    shop, other = await ask(cluster, GET), await ask(cluster, GET, "shopping")
+    shop = await ask(cluster, GET)
+    other = await ask(cluster, GET, "shopping")
     assert (shop.requested_metrics, shop.push_interval_ms) == (["a.", "b."], 200_000)
     assert (other.requested_metrics, other.push_interval_ms) == (["a."], 300_000)
 
@@ -179,7 +181,8 @@ def test_instances_and_their_points_are_bounded() -> None:
     def seen(number: int, now: float = 0):
         return instances.seen(UUID(int=number), {}, WantedMetrics(("*",), 1000), now)
 
-    first, second = seen(1), seen(2)
+    first = seen(1)
+    second = seen(2)
     instances.keep(first, points, 60)
     instances.keep(second, points[:1], 60)
     assert (len(first.points), len(second.points), instances.cut_pushes) == (MAX_POINTS, 0, 2)

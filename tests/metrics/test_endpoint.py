@@ -111,7 +111,8 @@ async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
     monkeypatch.setattr("kraft.server.stepping.scheduler.PASS_BUDGET", 0)
     out = Exposition("strimzi", max_bytes=1)
     rows = ((f'topic="{number}"', [number]) for number in range(10 * SCRAPED_ITEMS_PER_STEP))
-    adding, passes = asyncio.create_task(out.add_rows([ClusterMetrics.PARTITIONS], rows)), 0
+    adding = asyncio.create_task(out.add_rows([ClusterMetrics.PARTITIONS], rows))
+    passes = 0
     while not adding.done():
         await asyncio.sleep(0)
         passes += 1
@@ -124,7 +125,8 @@ async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
 
 @pytest.mark.parametrize(("others", "expected"), [(0, 0.0005), (0.002, 0.002), (1, 0.005)])
 async def test_steps_grow_with_the_other_work_of_the_loop(others: float, expected: float) -> None:
-    now, steps = 0.0, []
+    now = 0.0
+    steps = []
 
     async def scrape() -> None:
         nonlocal now
@@ -135,7 +137,8 @@ async def test_steps_grow_with_the_other_work_of_the_loop(others: float, expecte
 
     scraping = asyncio.create_task(scrape())
     while not scraping.done():
-        began = now = now + others
+        began = now + others
+        now = began
         await asyncio.sleep(0)
         steps.append(now - began)
     assert max(steps) == pytest.approx(expected, abs=0.0002)
@@ -147,7 +150,8 @@ async def test_a_scope_serves_its_cached_text() -> None:
 
 
 def test_a_sample_stays_small_and_even_and_expires() -> None:
-    times, timed = StageTimes(), 0
+    times = StageTimes()
+    timed = 0
     for number in range(100_000):
         if not number % times.stride:
             times.add([number / 1000])

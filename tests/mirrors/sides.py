@@ -55,7 +55,9 @@ async def running_side(directory, brokers=1, settings=()):
 
 class Side:
     def __init__(self, nodes, client):
-        self.nodes, self.client, self.bootstrap = nodes, client, nodes.plan.bootstrap
+        self.nodes = nodes
+        self.client = client
+        self.bootstrap = nodes.plan.bootstrap
 
     async def kraft(self, line, **options):
         return await CommandRunner().run(line, "-b", self.bootstrap, **options)

@@ -56,7 +56,8 @@ async def only_a_transaction_is_in_the_way(copy):
 
 
 async def test_every_record_is_read_once_at_its_old_offset(kafka, copy, writer):
-    member, reader = Member("billing"), Reader("reports")
+    member = Member("billing")
+    reader = Reader("reports")
 
     async def read(leaving):
         for client in (member, reader):

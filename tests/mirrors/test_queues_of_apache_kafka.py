@@ -18,7 +18,8 @@ async def test_a_drained_queue_repeats_no_task(apache_kafka, tmp_path, monkeypat
     if not apache_kafka.version.startswith("4"):
         pytest.skip("share groups need Kafka 4")
     monkeypatch.setenv("KRAFT_TIMEOUT", str(PATIENCE))
-    source, name = apache_kafka.addresses["PLAINTEXT"], f"tasks-{uuid4().hex}"
+    source = apache_kafka.addresses["PLAINTEXT"]
+    name = f"tasks-{uuid4().hex}"
     for line in (
         f"topics create {name} -p 1",
         f"queues create {name} --topic {name}",

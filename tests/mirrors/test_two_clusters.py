@@ -183,7 +183,8 @@ async def test_a_group_without_a_coordinator_at_the_source_is_not_taken_for_dele
 async def test_acls_and_quotas_follow_and_spare_the_clusters_own(source, copy):
     async def shown():
         await copy.refresh()
-        acls, quotas = str(await copy.json("acls list")), str(await copy.json("quotas list"))
+        acls = str(await copy.json("acls list"))
+        quotas = str(await copy.json("quotas list"))
         return [name in text for text in (acls, quotas) for name in ("theirs", "ours")]
 
     await copy.kraft("acls create --principal both --operation read --topic orders")

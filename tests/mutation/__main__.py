@@ -61,7 +61,8 @@ class Trying:
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed:
             raise session.Interrupted("the collection has failed")
-        tests, live = Tests(session.items, {} if self.options.k else HISTORIES), LiveFunctions(ALL_PATHS)
+        tests = Tests(session.items, {} if self.options.k else HISTORIES)
+        live = LiveFunctions(ALL_PATHS)
         session.config.pluginmanager.register(tests)
         gc.collect()
         gc.freeze()
@@ -128,7 +129,8 @@ def main() -> int:
         by_name = {mutant.name: mutant for mutant in mutants}
         if unknown := set(options.names) - by_name.keys():
             sys.exit(f"No mutant has the name {', '.join(unknown)}. Its code may have changed.")
-        sample = due = [by_name[name] for name in options.names]
+        sample = [by_name[name] for name in options.names]
+        due = sample
     else:
         sample = mutants[options.skip :][: options.count]
         done = {name for name, each in _latest_verdicts(file).items() if each.caught_by or not options.again}

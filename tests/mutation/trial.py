@@ -38,7 +38,8 @@ class Trials:
         """A failure counts only if the same test passes without the mutant, in another fork."""
         reaching = likeliest_first(self.reaches, mutant.statement[0], mutant.path)
         left = {test: self._hangs_after(test) for test in reaching}
-        passed, seconds = 0, 0.0
+        passed = 0
+        seconds = 0.0
         for _ in reaching:  # a failure that does not count ends its fork
             runs = self.tests.run(dict(left), lambda: self.live.install(mutant.path, mutant.module()))
             with contextlib.closing(runs):

@@ -120,7 +120,8 @@ async def test_a_file_starts_a_node(nodes: ConfiguredNodes, name: str) -> None:
 async def test_a_relative_log_directory_has_an_absolute_name(nodes: ConfiguredNodes, tmp_path: Path) -> None:
     nodes.log_dirs = os.path.relpath(tmp_path / "data")
     await nodes.start(example("single-voter"))
-    describe, alter = ApiKey.DESCRIBE_LOG_DIRS, ApiKey.ALTER_REPLICA_LOG_DIRS
+    describe = ApiKey.DESCRIBE_LOG_DIRS
+    alter = ApiKey.ALTER_REPLICA_LOG_DIRS
     (found,) = (await ask(nodes.ports[9092], describe, 1, request_class(describe)(topics=[]))).results
     assert found.log_dir == f"{Path.cwd()}/{nodes.log_dirs}"
     make = request_class(alter).AlterReplicaLogDir

@@ -18,7 +18,8 @@ from tests.own_nodes import OwnNodes
 from tests.waiting import until
 
 KEY = "max.decompressed.message.bytes"
-TOPIC, BROKER = 2, 4
+TOPIC = 2
+BROKER = 4
 
 
 async def produce(client: ClusterClient, size: int) -> int:

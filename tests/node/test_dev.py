@@ -75,7 +75,8 @@ def test_a_refused_command_prints_one_line_and_changes_nothing(tmp_path: Path) -
         bootstrap = bootstrap_in(said)
         kraft(bootstrap, "topics", "create", "orders", "--partitions", "3")
         before = kraft(bootstrap, "topics", "describe", "orders")
-        create, unknown = ("topics", "create"), "UNKNOWN_TOPIC_OR_PARTITION"
+        create = ("topics", "create")
+        unknown = "UNKNOWN_TOPIC_OR_PARTITION"
         for arguments, code in (
             ((*create, "t", "--replication-factor", "2"), "INVALID_REPLICATION_FACTOR"),
             ((*create, "t", "--partitions", "0"), "INVALID_PARTITIONS"),

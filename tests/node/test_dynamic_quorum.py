@@ -322,7 +322,8 @@ async def test_kafkas_requests_get_kafkas_errors(nodes: Nodes) -> None:
     await asyncio.gather(nodes.start(BROKER), nodes.start(102))
     await nodes.until_shown({101: "voter", 102: "learner"})
     quorum = await nodes.quorum()
-    (voter,), (learner, broker) = quorum.voters, quorum.observers
+    (voter,) = quorum.voters
+    (learner, broker) = quorum.observers
     assert voter.listeners == (("CONTROLLER", HOST, nodes.plans[101].node_port),)
     assert (broker.node_id, broker.listeners) == (BROKER, ())
     assert broker.directory_id is not None
@@ -331,7 +332,9 @@ async def test_kafkas_requests_get_kafkas_errors(nodes: Nodes) -> None:
     listener = request_class(ApiKey.ADD_RAFT_VOTER).Listener("OTHER", "localhost", 1)
     first = {"cluster_id": None, "voter_id": 101, "voter_directory_id": voter.directory_id}
     second = {"cluster_id": None, "voter_id": 102, "voter_directory_id": learner.directory_id}
-    add, remove, unregister = ApiKey.ADD_RAFT_VOTER, ApiKey.REMOVE_RAFT_VOTER, ApiKey.UNREGISTER_CONTROLLER
+    add = ApiKey.ADD_RAFT_VOTER
+    remove = ApiKey.REMOVE_RAFT_VOTER
+    unregister = ApiKey.UNREGISTER_CONTROLLER
     patient = {"listeners": [listener], "timeout_ms": 60_000}
     for key, fields, code in (
         (add, second | patient | {"cluster_id": "another"}, ErrorCode.INCONSISTENT_CLUSTER_ID),

@@ -26,8 +26,10 @@ pytestmark = pytest.mark.xdist_group("node-without-access")
 TOPIC = "kept"
 VALUES = [b"%d" % number for number in range(20)]
 
-CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH = 1, 2
-PR_CAPBSET_READ, PR_CAPBSET_DROP = 23, 24
+CAP_DAC_OVERRIDE = 1
+CAP_DAC_READ_SEARCH = 2
+PR_CAPBSET_READ = 23
+PR_CAPBSET_DROP = 24
 
 WITHOUT_PRIVILEGE = f"""
 import ctypes, os, sys

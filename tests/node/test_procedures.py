@@ -35,7 +35,8 @@ async def test_a_controller_moves_to_another_address(tmp_path: Path) -> None:
     plan = plan_cluster(3, 1, tmp_path)
     first, second, third, broker = plan.nodes
     async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
-        nodes, observer = OwnNodes(plan, stack, tmp_path), PatientObserver(client)
+        nodes = OwnNodes(plan, stack, tmp_path)
+        observer = PatientObserver(client)
         await nodes.start(plan.nodes)
         await observer.admin.create_topic("t", partitions=1)
         assert await append(client) == 0
@@ -57,7 +58,8 @@ async def test_a_removed_broker_stays_out_until_it_is_asked_in(tmp_path: Path, c
     plan = plan_cluster(1, 2, tmp_path)
     controller, staying, leaving = plan.nodes
     async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
-        nodes, observer = OwnNodes(plan, stack, tmp_path), PatientObserver(client)
+        nodes = OwnNodes(plan, stack, tmp_path)
+        observer = PatientObserver(client)
         await nodes.start([controller, leaving])
         await observer.admin.create_topic("t", partitions=1)
         assert await append(client) == 0
@@ -88,7 +90,8 @@ async def test_leader_epochs_rise_in_the_log_of_a_broker_that_starts_late(tmp_pa
     """Controllers restored from an older copy have written so much that their offset looks current."""
     plan = plan_cluster(1, 2, tmp_path)
     controller, late, early = plan.nodes
-    metadata, copy = tmp_path / controller.name, tmp_path / "copy"
+    metadata = tmp_path / controller.name
+    copy = tmp_path / "copy"
     for offset in range(3):
         async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
             await OwnNodes(plan, stack, tmp_path).start([controller, late])

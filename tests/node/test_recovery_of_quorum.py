@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 
 async def test_nodes_that_saw_later_metadata_return(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    plan, cli = plan_cluster(3, 1, tmp_path), CommandRunner()
+    plan = plan_cluster(3, 1, tmp_path)
+    cli = CommandRunner()
     isolate(monkeypatch, tmp_path)
     monkeypatch.setenv("KRAFT_BOOTSTRAP", plan.bootstrap)
     monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")

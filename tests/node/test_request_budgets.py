@@ -63,7 +63,8 @@ class WorkMeter:
     """Counts the work of the callbacks that serve requests."""
 
     def __init__(self) -> None:
-        self.calls = self.bytecodes = 0
+        self.calls = 0
+        self.bytecodes = 0
         self._root = None
 
     def enter(self, frame, _event, _argument):
@@ -71,10 +72,14 @@ class WorkMeter:
         if file.startswith(NOT_COUNTED):
             return None
         if self._root is None:
-            self._root, self._calls, self._bytecodes, self._serves_request = frame, 0, 0, False
+            self._root = frame
+            self._calls = 0
+            self._bytecodes = 0
+            self._serves_request = False
         self._calls += 1
         self._serves_request = self._serves_request or file.endswith(REQUEST_FILES)
-        frame.f_trace_opcodes, frame.f_trace_lines = True, False
+        frame.f_trace_opcodes = True
+        frame.f_trace_lines = False
         return self._step
 
     def _step(self, frame, event, _argument):
@@ -98,7 +103,8 @@ async def work_of(operation):
     for _ in range(3):
         await operation()
     await let_the_broker_finish()
-    meter, before = WorkMeter(), sys.gettrace()
+    meter = WorkMeter()
+    before = sys.gettrace()
     sys.settrace(meter.enter)
     try:
         for _ in range(REPEATS):
@@ -113,7 +119,8 @@ class Client:
     """One connection, with the versions that librdkafka sends."""
 
     def __init__(self, reader, writer):
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     async def _exchange(self, frame):
         self._writer.write(frame)
@@ -168,7 +175,8 @@ async def connect(tmp_path, monkeypatch):
 
 def records_of(size):
     async def prepare(connect):
-        client, sequences = await connect(), count()
+        client = await connect()
+        sequences = count()
         producer = (await client.call(ApiKey.INIT_PRODUCER_ID, 4, transactional_id=None)).producer_id
         return lambda: client.produce(
             0, bytes(size), producer_id=producer, producer_epoch=0, base_sequence=next(sequences)
@@ -179,7 +187,8 @@ def records_of(size):
 
 def readers(number):
     async def prepare(connect):
-        send, offsets = await records_of(100)(connect), count()
+        send = await records_of(100)(connect)
+        offsets = count()
         clients = [await connect() for _ in range(number)]
 
         async def send_and_read():
@@ -195,7 +204,8 @@ def readers(number):
 
 
 async def commits(connect):
-    client, offsets = await connect(), count()
+    client = await connect()
+    offsets = count()
     make = request_class(ApiKey.OFFSET_COMMIT).OffsetCommitRequestTopic
     await client.call(ApiKey.FIND_COORDINATOR, 2, key="g")
 
@@ -214,7 +224,8 @@ async def commits(connect):
 
 
 async def transactions(connect):
-    client, sequences = await connect(), count()
+    client = await connect()
+    sequences = count()
     topic = request_class(ApiKey.ADD_PARTITIONS_TO_TXN).AddPartitionsToTxnTopic("t", [0, 1])
     await client.call(ApiKey.FIND_COORDINATOR, 2, key="x", key_type=1)
     begun = await until(

@@ -152,7 +152,8 @@ async def test_start_offsets_outlive_a_coordinator(tmp_path: Path) -> None:
     async with forked_cluster(plan_cluster(3, 3, tmp_path), SMALL) as nodes:
         admins = await started(nodes)
         first, *_, last = admins
-        admin, offsets = admins[first], list(range(10, 22))
+        admin = admins[first]
+        offsets = list(range(10, 22))
         await admin.create(len(offsets), 3)
         await admin.reset(offsets)
         await admin.until(

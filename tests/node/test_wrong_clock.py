@@ -126,7 +126,9 @@ async def test_a_node_that_its_disk_vouches_for_starts_and_expires_by_the_earlie
 async def test_a_jump_counts_only_once_it_has_lasted_and_the_other_nodes_agree(
     others: list[Address], jump: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    clock, members, looks = ShiftedClock(), others[:1], []
+    clock = ShiftedClock()
+    members = others[:1]
+    looks = []
     check = ClockCheck((), None, clock)
 
     def lead_ms() -> int:
@@ -150,9 +152,12 @@ async def test_a_jump_counts_only_once_it_has_lasted_and_the_other_nodes_agree(
 
 @pytest.mark.parametrize("witness", ["never answers", "falls silent", "falls silent after the start"])
 async def test_silence_ends_no_doubt(witness: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    server, at_start = NodeServer(0, "c", b"0" * 32), witness.endswith("start")
+    server = NodeServer(0, "c", b"0" * 32)
+    at_start = witness.endswith("start")
     members = [Address(HOST, await server.start(HOST, reserve_port()))]
-    clock, questions, date_ms = ShiftedClock(YEAR * at_start), [], clock_check._date_ms
+    clock = ShiftedClock(YEAR * at_start)
+    questions = []
+    date_ms = clock_check._date_ms
     monkeypatch.setattr(clock_check, "_date_ms", lambda *asked: questions.append(None) or date_ms(*asked))
     check = ClockCheck(members, None, clock)
     clock.wall_ahead_ms = YEAR
@@ -191,7 +196,8 @@ async def test_a_node_that_starts_hours_ahead_expires_by_the_date_of_the_others(
 
 def test_a_jump_is_measured_from_the_earliest_date_and_ends_with_the_correction() -> None:
     clock = ShiftedClock(YEAR)
-    expiry, held = ExpiryClock(clock), []
+    expiry = ExpiryClock(clock)
+    held = []
     for clock.wall_ahead_ms in (0, YEAR, 0):
         held.append(expiry.is_held)
     assert held == [False, True, False]

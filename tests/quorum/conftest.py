@@ -84,7 +84,8 @@ class Cluster:
         self.queue = EventQueue()
         self.network = SimulatedNetwork(self.queue, self.rng, NetworkConditions())
         self.invariants = Unwatched()
-        context = self._context = QuorumContext(self.queue, self.network, self.invariants, self.rng)
+        context = QuorumContext(self.queue, self.network, self.invariants, self.rng)
+        self._context = context
         voters = tuple(range(1, count + 1))
         self.nodes = [
             RecordingNode(

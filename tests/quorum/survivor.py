@@ -19,7 +19,8 @@ from logstore.disk.storage import LocalStorage
 def write_survivor(directory: Path, ports: list[int]) -> None:
     """The voters 1 to 3 have these ports of loopback. The log has two records."""
     voters = [Voter(node_id, UUID(int=node_id), "127.0.0.1", port) for node_id, port in enumerate(ports, 1)]
-    own, storage = voters[0].directory_id, LocalStorage()
+    own = voters[0].directory_id
+    storage = LocalStorage()
     store = QuorumStore.open(storage, str(directory), max_entry_bytes=4096, now_ms=0)
     write_meta_properties(storage, str(directory), MetaProperties(1, id_text(own.bytes), id_text(own.bytes)))
     commands = (NO_OP, encode_batch(3, 0, [b"a", b"b"]), encode_voters_entry(VoterSet.dynamic(voters)))

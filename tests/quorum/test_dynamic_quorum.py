@@ -106,7 +106,8 @@ def test_a_fixed_quorum_keeps_its_messages_and_files(make_cluster):
 def test_a_fixed_quorum_becomes_dynamic_only_with_all_voters_and_without_an_election(make_cluster):
     cluster = make_cluster(3)
     leader = cluster.leader()
-    absent, term = cluster.others(leader)[0], leader.log.term
+    absent = cluster.others(leader)[0]
+    term = leader.log.term
     stop(absent)
     ask(leader, "make_dynamic")
     cluster.run(1.0)
@@ -175,7 +176,8 @@ def test_a_second_change_waits_for_the_first(dynamic):
 def test_a_truncation_undoes_a_change(dynamic):
     cluster = dynamic(3)
     old = cluster.leader()
-    before, removed = old.log.voters, cluster.others(old)[0].log.own
+    before = old.log.voters
+    removed = cluster.others(old)[0].log.own
     cluster.isolate(old.node_id)
     outcomes = ask(old, "remove_voter", removed.node_id, removed.directory_id)
     assert old.log.voters == before.without(removed.node_id)
@@ -189,7 +191,8 @@ def test_impossible_changes_are_refused_and_change_nothing(dynamic, monkeypatch)
     cluster = dynamic(3)
     leader = cluster.leader()
     alive, dead = cluster.others(leader)
-    before, last = leader.log.voters, leader.log.log.last_index
+    before = leader.log.voters
+    last = leader.log.log.last_index
     stop(dead)
     cluster.run(0.1)
     refusal = change(cluster, "remove_voter", alive.log.own)
@@ -327,7 +330,8 @@ def test_a_damaged_voter_returns_as_a_stranger(dynamic, damage, snapshots):
 def test_no_flipped_bit_of_the_journal_changes_an_entry_unnoticed(dynamic):
     cluster = dynamic(2)
     node = cluster.node(1)
-    entries, files = node.log.log[:], node.storage.contents()
+    entries = node.log.log[:]
+    files = node.storage.contents()
     stop(*cluster.nodes)
     (path,) = (each for each in files if each.endswith(".log"))
     for bit in range(0, 8 * len(files[path]), 29):
@@ -407,8 +411,10 @@ def test_former_voters_stop_when_they_meet_the_recovered_quorum(make_cluster, is
         change(cluster, "make_dynamic")
     cluster.commit([b"kept"])
     cluster.run(0.5)
-    survivor, former = cluster.node(1), cluster.nodes[1:]
-    own, addresses = survivor.log.own, dict(survivor.log.addresses)
+    survivor = cluster.node(1)
+    former = cluster.nodes[1:]
+    own = survivor.log.own
+    addresses = dict(survivor.log.addresses)
     stop(survivor)
     cluster.commit([b"lost"])
     stop(*former)
@@ -513,7 +519,8 @@ def test_a_restarted_only_voter_awaits_calls_before_it_leads(dynamic):
 
 def fork(cluster):
     """Give the only voter and its learner different entries of one index and term. Returns the learner."""
-    voter, follower = cluster.node(1), learner(cluster, 2)
+    voter = cluster.node(1)
+    follower = learner(cluster, 2)
     image = voter.storage.contents()
     stop(voter)
     voter.start()
@@ -548,7 +555,8 @@ def test_a_restored_learner_drops_its_other_entries_of_the_same_index_and_term(d
 
 def test_of_two_only_voters_the_reverted_voter_stops(dynamic):
     cluster = dynamic(1)
-    founder, heir = cluster.node(1), learner(cluster, 2)
+    founder = cluster.node(1)
+    heir = learner(cluster, 2)
     image = founder.storage.contents()
     assert change(cluster, "add_voter", heir.log.own) is None
     assert change(cluster, "remove_voter", founder.log.own) is None
@@ -567,7 +575,8 @@ def test_a_reverted_voter_is_not_credited_with_the_entries_that_it_has_forgotten
     cluster = dynamic(3)
     leader = cluster.leader()
     node = cluster.others(leader)[0]
-    image, end = node.storage.contents(), node.log.log.last_index
+    image = node.storage.contents()
+    end = node.log.log.last_index
     cluster.commit([b"x"])
     cluster.run(0.5)
     revert(node, image)
@@ -598,7 +607,8 @@ def test_a_voter_that_has_lost_its_identity_supersedes_nobody(dynamic):
 
 
 def test_a_start_restores_the_second_copy_of_the_identity(dynamic):
-    node, path = dynamic(1).node(1), f"{DIRECTORY}/{MEMBER_FILE}"
+    node = dynamic(1).node(1)
+    path = f"{DIRECTORY}/{MEMBER_FILE}"
     stop(node)
     text = node.storage.read_text(path)
     node.storage.remove(path)
@@ -608,11 +618,14 @@ def test_a_start_restores_the_second_copy_of_the_identity(dynamic):
 
 @pytest.mark.parametrize("has_committed", [True, False])
 def test_only_a_later_generation_that_has_committed_supersedes(dynamic, has_committed):
-    cluster, sent = dynamic(2), {}
+    cluster = dynamic(2)
+    sent = {}
     cluster.network.on_send = lambda sender, _, payload: sent.update({sender: cbor2.loads(payload)})
     cluster.commit([b"x"])
-    message, node = sent[1], cluster.node(2)
-    message[SENDER][0], message[STAMP][2] = 1, has_committed
+    message = sent[1]
+    node = cluster.node(2)
+    message[SENDER][0] = 1
+    message[STAMP][2] = has_committed
     node.do(partial(node.log.receive, 1, message))
     cluster.run(0.5)
     assert node.is_superseded == has_committed

@@ -13,11 +13,14 @@ from kraft.server.quorum.storage.entry_offsets import KEPT, EntryOffsets
 def test_the_last_entry_is_the_last_that_brought_no_later_record(
     steps: list[tuple[int, int]], next_offset: int
 ) -> None:
-    offsets, index, end = EntryOffsets(), 7, 10
+    offsets = EntryOffsets()
+    index = 7
+    end = 10
     offsets.restart(index, end)
     seen = [(end, index)]
     for entries, records in steps:  # empty entries may precede entries with records
-        index, end = index + entries, end + records
+        index = index + entries
+        end = end + records
         offsets.applied(index, end)
         seen.append((end, index))
     expected = [entry for known, entry in seen if known <= next_offset]

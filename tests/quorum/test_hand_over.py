@@ -47,7 +47,8 @@ def test_a_busy_leader_hands_over_in_one_term(
     make_cluster: MakeCluster, seed: int, is_named: bool, size: int
 ) -> None:
     cluster, leader = settled(make_cluster, seed, size)
-    term, last = leader.log.term, leader.log.log.last_index
+    term = leader.log.term
+    last = leader.log.log.last_index
     keep_writing(cluster, leader, lambda: leader.log.log.last_index > last + 20)
     named = cluster.others(leader)[0].node_id if is_named else None
     ended = resign(leader, named)

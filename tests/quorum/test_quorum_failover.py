@@ -32,11 +32,13 @@ def test_most_killed_leaders_are_replaced_in_a_quarter_of_a_second(make_cluster)
 
 @pytest.mark.parametrize("seed", range(10))
 def test_voters_that_notice_a_death_one_after_the_other_wait_for_no_election_timeout(make_cluster, seed):
-    cluster, refusals = make_cluster(3, seed), []
+    cluster = make_cluster(3, seed)
+    refusals = []
     cluster.commit([b"a"])
     cluster.run(0.2)
     old = cluster.leader()
-    late, early = rest = cluster.others(old)
+    rest = cluster.others(old)
+    late, early = rest
 
     def note_refusal(_sender, _receiver, payload):
         message = cbor2.loads(payload)

@@ -195,7 +195,8 @@ def test_a_follower_acknowledges_only_the_entries_that_a_message_covers(make_clu
         cluster.commit([record])
     cluster.run(0.5)
     leader = cluster.leader()
-    follower, replies = cluster.others(leader)[0], []
+    follower = cluster.others(leader)[0]
+    replies = []
     assert follower.log.log.last_index > 3
     cluster.network.on_send = lambda _sender, _receiver, payload: replies.append(cbor2.loads(payload))
 
@@ -207,7 +208,8 @@ def test_a_follower_acknowledges_only_the_entries_that_a_message_covers(make_clu
 
 def test_each_proposal_at_a_wrong_offset_is_skipped_and_counted(make_cluster):
     cluster = make_cluster(1)
-    leader, outcomes = cluster.leader(), []
+    leader = cluster.leader()
+    outcomes = []
     for _ in range(2):
         leader.do(lambda: leader.log.propose(leader.log.term, 7, [b"a"], outcomes.append))
     cluster.until(lambda: len(outcomes) == 2)
@@ -231,7 +233,8 @@ def test_a_follower_that_is_always_a_little_behind_counts_as_caught_up_a_little_
     cluster.commit([b"a"])
     cluster.run(0.5)
     leader = cluster.leader()
-    peer, times = cluster.others(leader)[0].node_id, []
+    peer = cluster.others(leader)[0].node_id
+    times = []
     cluster.isolate(peer)
     for _ in range(3):
         reply = {"term": leader.log.term, "next_node_idx": leader.log.log.last_index + 1}
@@ -246,7 +249,8 @@ def test_a_follower_that_is_always_a_little_behind_counts_as_caught_up_a_little_
 @pytest.mark.parametrize("alone_since", [None, 5])
 @pytest.mark.parametrize("their_index", [6, 7, 8])
 def test_only_a_node_with_other_voters_can_get_a_later_commit(alone_since, their_index):
-    own, theirs = CommittedEntry(7, 2, None, alone_since), CommittedEntry(their_index, 3, None, None)
+    own = CommittedEntry(7, 2, None, alone_since)
+    theirs = CommittedEntry(their_index, 3, None, None)
     assert guard.may_lag(own, theirs) == ((alone_since, their_index) == (None, 8))
 
 

@@ -198,7 +198,8 @@ def test_one_of_several_fixed_voters_does_not_start_without_its_state_file(make_
 @pytest.mark.parametrize(("count", "advice"), [(1, "kraft-node recover"), (3, "Replace this controller's")])
 @pytest.mark.parametrize("how", ["flipped", "cut", "removed"])
 def test_a_fixed_voter_does_not_start_without_a_synced_entry(make_cluster, count, advice, how):
-    cluster, journal = used(make_cluster, count), f"{DIRECTORY}/{LOG_DIRECTORY}"
+    cluster = used(make_cluster, count)
+    journal = f"{DIRECTORY}/{LOG_DIRECTORY}"
     node = cluster.node(1)
     node.storage.open(f"{journal}/{MARK_FILE}", create=True).close()  # as from cluster.version 7 on
     for _ in range(2):

@@ -172,7 +172,8 @@ async def test_records_are_committed_everywhere_and_found_again(tmp_path, size):
 
 
 async def test_the_journal_does_not_wait_for_a_snapshot_that_is_being_encoded(tmp_path):
-    encoding, committed = threading.Event(), threading.Event()
+    encoding = threading.Event()
+    committed = threading.Event()
 
     def encode():
         encoding.set()
@@ -251,7 +252,8 @@ async def test_an_event_that_is_left_half_done_ends_the_driver(tmp_path, failure
 
 
 async def test_work_on_a_disk_thread_keeps_its_order_and_reports_failures():
-    disk, done = ThreadDiskWorker(), asyncio.Event()
+    disk = ThreadDiskWorker()
+    done = asyncio.Event()
     seen = []
 
     def fail():
@@ -296,7 +298,8 @@ async def test_a_leaders_snapshot_is_decoded_off_the_loop(tmp_path):
     async with quorum(tmp_path, 3, snapshot_interval_records=2) as nodes:
         leader = await leader_of(nodes)
         behind = next(node for node in nodes if node is not leader)
-        threads, load = [], behind.machine.load_snapshot
+        threads = []
+        load = behind.machine.load_snapshot
 
         def noting_load(*snapshot):
             threads.append(threading.current_thread())

@@ -98,7 +98,8 @@ def test_a_quorum_of_one_needs_nobody():
 
 def test_a_refusal_counts_only_in_its_own_round():
     pre_vote = PreVote(2)
-    old, new = pre_vote.begin(1), pre_vote.begin(1)
+    old = pre_vote.begin(1)
+    new = pre_vote.begin(1)
     pre_vote.refused(2, old)
     pre_vote.refused(3, new)
     assert (pre_vote.was_refused_by(2), pre_vote.was_refused_by(3)) == (False, True)

@@ -209,7 +209,8 @@ def test_after_a_power_loss_there_is_what_was_synced_and_a_part_of_the_rest(sync
     journal.add(b"\x01", 1, 0)
     term = _take_steps(journal, synced, 1)
     write(store, journal)
-    before, vote_before = journal[:], Vote(journal.getCurrentTerm(), journal.getVotedForNodeId())
+    before = journal[:]
+    vote_before = Vote(journal.getCurrentTerm(), journal.getVotedForNodeId())
     _take_steps(journal, lost, term)
     storage.lose_power_after(operations)
     with contextlib.suppress(PowerLossError):

@@ -36,7 +36,8 @@ def files(directory):
 
 
 def test_the_preview_says_what_may_be_lost_and_only_execute_changes_files(tmp_path):
-    data, ports = tmp_path / "data", [reserve_port() for _ in range(3)]
+    data = tmp_path / "data"
+    ports = [reserve_port() for _ in range(3)]
     write_survivor(data, ports)
     before = files(data)
     status, text = recover(data)

@@ -20,7 +20,8 @@ def drain(queue, seconds=60.0):
 
 
 def test_events_come_in_the_order_of_time_and_then_of_queueing():
-    queue, seen = EventQueue(start=0.0), []
+    queue = EventQueue(start=0.0)
+    seen = []
     for when, name in ((2, "c"), (1, "a"), (2, "d"), (1, "b")):
         queue.call_at(when, seen.append, name)
     drain(queue)
@@ -28,7 +29,8 @@ def test_events_come_in_the_order_of_time_and_then_of_queueing():
 
 
 def test_time_jumps_to_the_next_event_and_no_further():
-    queue, seen = EventQueue(start=0.0), []
+    queue = EventQueue(start=0.0)
+    seen = []
     queue.call_at(5, lambda: seen.append(queue.time()))
     assert not queue.step(until=4)
     assert queue.time() == 4
@@ -38,14 +40,16 @@ def test_time_jumps_to_the_next_event_and_no_further():
 
 
 def test_an_event_that_is_taken_back_does_not_happen():
-    queue, seen = EventQueue(), []
+    queue = EventQueue()
+    seen = []
     queue.call_at(queue.time() + 1, seen.append, "no").cancel()
     drain(queue)
     assert seen == []
 
 
 def test_an_event_in_the_past_happens_now():
-    queue, seen = EventQueue(start=10.0), []
+    queue = EventQueue(start=10.0)
+    seen = []
     queue.call_at(3, lambda: seen.append(queue.time()))
     drain(queue)
     assert seen == [10.0]
@@ -159,7 +163,8 @@ def write_and_sync(storage, name):
 
 
 def test_a_disk_works_in_order_and_takes_its_time(queue, storage):
-    disk, seen = SimulatedDisk(queue, random.Random(1), storage, DiskConditions(delay=(1.0, 1.0))), []
+    disk = SimulatedDisk(queue, random.Random(1), storage, DiskConditions(delay=(1.0, 1.0)))
+    seen = []
     begin = queue.time()
     for name in "abc":
         disk.run(
@@ -173,7 +178,8 @@ def test_a_disk_works_in_order_and_takes_its_time(queue, storage):
 
 
 def test_a_disk_reports_its_failures(queue, storage):
-    disk, seen = SimulatedDisk(queue, random.Random(1), storage, DiskConditions()), []
+    disk = SimulatedDisk(queue, random.Random(1), storage, DiskConditions())
+    seen = []
     storage.fail_syncs()
     disk.run(lambda: write_and_sync(storage, "a"), seen.append)
     drain(queue)
@@ -185,7 +191,8 @@ def test_work_that_was_under_way_in_a_crash_is_not_reported_and_may_be_done_in_p
     for seed in range(200):
         storage = PowerLossStorage(random.Random(seed))
         storage.make_directory("d")
-        disk, seen = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions()), []
+        disk = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions())
+        seen = []
         for name in "ab":
             disk.run(lambda n=name, s=storage: write_and_sync(s, n), seen.append)
         disk.crash(power_lost=True)
@@ -203,7 +210,8 @@ def test_what_fails_in_a_crash_is_nobodys_failure(queue):
         storage = PowerLossStorage(random.Random(seed))
         storage.make_directory("d")
         storage.fail_syncs()
-        disk, seen = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions()), []
+        disk = SimulatedDisk(queue, random.Random(seed), storage, DiskConditions())
+        seen = []
         disk.run(lambda s=storage: write_and_sync(s, "a"), seen.append)
         disk.crash(power_lost=False)
         drain(queue)

@@ -26,7 +26,8 @@ MARGIN = 0.001
 
 class _TappedLinks:
     def __init__(self, links: QuorumLinks, tap: Callable[[int, RaftMessage], None]) -> None:
-        self._links, self._tap = links, tap
+        self._links = links
+        self._tap = tap
 
     def send(self, peer: int, message: RaftMessage) -> bool:
         self._tap(peer, message)
@@ -84,7 +85,8 @@ class WatchedDriver(QuorumDriver):
         super().receive(peer, message)
 
     def _note(self, peer: int, message: RaftMessage) -> None:
-        kind, term = message["type"], message["term"]
+        kind = message["type"]
+        term = message["term"]
         if kind in ("request_vote", "pre_vote"):
             theirs = message["last_log_term"], message["last_log_index"]
             is_as_good = theirs >= (self.log.last_term, self.log.last_index)
@@ -136,7 +138,8 @@ class WatchedDriver(QuorumDriver):
     def _check_state(self) -> None:
         if self._stopped or not self._is_started:
             return
-        before, self._rising = self._rising, self._never_falling()
+        before = self._rising
+        self._rising = self._never_falling()
         assert all(old <= new for old, new in zip(before, self._rising, strict=True)), (before, self._rising)
         assert self.log.first_index <= self.applied_index <= self.committed_index <= self.log.last_index
         self._check_elections(earlier_term=before[0])
@@ -149,7 +152,8 @@ class WatchedDriver(QuorumDriver):
         return self.term, *progress, *astuple(self.counters)
 
     def _check_elections(self, earlier_term: int) -> None:
-        term, is_alone = self.term, len(self.voters.voters) == 1
+        term = self.term
+        is_alone = len(self.voters.voters) == 1
         if term > earlier_term and self.log.getVotedForNodeId() == self.node_id and not is_alone:
             assert self.is_voter, "a learner stands"
             assert term in self._asked_to_stand or self._has_majority("pre_vote", term), "a needless election"
@@ -166,7 +170,8 @@ class WatchedDriver(QuorumDriver):
         assert self.leadership.term == self.term
 
     def _check_status(self) -> None:
-        status, now = self.status(), self._clock()
+        status = self.status()
+        now = self._clock()
         assert (status.term, status.high_watermark) == (self.term, self.committed_index + 1)
         assert (status.next_offset, status.log_start_offset) == (self.next_offset, self.log.first_index)
         members = status.voters if self.is_voter else status.learners
@@ -176,7 +181,8 @@ class WatchedDriver(QuorumDriver):
             assert len(status.voters + status.learners) == 1
             return
         assert [each.node_id for each in status.voters] == sorted(each.node_id for each in self.voters.voters)
-        counted, linked = dict(self.counted_entries()), self._links.connected()
+        counted = dict(self.counted_entries())
+        linked = self._links.connected()
         for each in status.voters:
             if each.node_id in counted:
                 assert each.log_end_offset == counted[each.node_id] + 1
@@ -188,7 +194,8 @@ class WatchedDriver(QuorumDriver):
 
     def _check_deadline(self) -> None:
         """A node that waits too long misses its heartbeat or its election."""
-        config, wait = self._config, self.next_deadline - self._clock()
+        config = self._config
+        wait = self.next_deadline - self._clock()
         if len(self.voters.voters) > 1:
             longest = config.election_timeout_max if self.leading_term is None else config.heartbeat_interval
             assert wait <= longest + MARGIN, wait

@@ -28,7 +28,9 @@ def entity(**names: str | None):
     return quota_entity(QuotaEntityPart(kind.replace("_", "-"), name) for kind, name in names.items())
 
 
-BOTH, SAME_USER, SAME_ID = ("client-id", "app", "user", "alice"), ("user", "alice"), ("client-id", "app")
+BOTH = ("client-id", "app", "user", "alice")
+SAME_USER = ("user", "alice")
+SAME_ID = ("client-id", "app")
 PRECEDENCE = [
     (entity(user="alice", client_id="app"), BOTH),
     (entity(user="alice", client_id=None), BOTH),
@@ -44,7 +46,8 @@ PRECEDENCE = [
 @pytest.mark.parametrize("first", range(len(PRECEDENCE)))
 def test_the_most_specific_entity_applies_and_names_who_shares_the_rate(first: int) -> None:
     stored = {each: {BYTES.value: 1.0 + rank} for rank, (each, _) in enumerate(PRECEDENCE) if rank >= first}
-    stored[entity(user="bob")] = stored[entity(client_id="other")] = {BYTES.value: 99.0}
+    stored[entity(user="bob")] = {BYTES.value: 99.0}
+    stored[entity(client_id="other")] = {BYTES.value: 99.0}
     assert client_limits(stored, "alice", "app") == {BYTES: (1.0 + first, *PRECEDENCE[first])}
 
 
@@ -92,8 +95,11 @@ def test_the_longest_wait_fits_the_field() -> None:
 @pytest.mark.parametrize("windows", [DEFAULT_WINDOWS, Windows(1, 1), Windows(2, 5)])
 @pytest.mark.parametrize(("size", "connections"), [(100, 1), (3000, 5), (100_000, 1), (100_000, 8)])
 def test_clients_that_wait_get_their_rate(windows: Windows, size: int, connections: int) -> None:
-    rate, end, chance = 1000, 300 * size * connections / 1000 + 1000, random.Random(1)
-    bucket, total = RateBucket(windows), 0
+    rate = 1000
+    end = 300 * size * connections / 1000 + 1000
+    chance = random.Random(1)
+    bucket = RateBucket(windows)
+    total = 0
     due = [chance.uniform(0, 100) for _ in range(connections)]
     while (now := min(due)) < end:
         bucket.record(size, rate, now)
@@ -103,7 +109,9 @@ def test_clients_that_wait_get_their_rate(windows: Windows, size: int, connectio
 
 
 def test_a_connection_for_each_request_gains_only_a_few_requests() -> None:
-    bucket, now, total = RateBucket(DEFAULT_WINDOWS), 0.0, 0
+    bucket = RateBucket(DEFAULT_WINDOWS)
+    now = 0.0
+    total = 0
     while now < 1000:
         now += max(0.001, bucket.wait_to_start(1000, now))
         bucket.record(5000, 1000, now)
@@ -191,10 +199,8 @@ def _empty_payload(key: int, version: int) -> bytes:
 
 
 def test_a_produce_response_keeps_its_leaders_behind_the_throttle_time() -> None:
-    results, leaders = (
-        [ProduceResult("t", 0, 6, -1, -1, -1, None, (2, 5))],
-        [NodeEndpoint(2, "b", 9092, None)],
-    )
+    results = [ProduceResult("t", 0, 6, -1, -1, -1, None, (2, 5))]
+    leaders = [NodeEndpoint(2, "b", 9092, None)]
     frame = encode_produce_response(12, 7, results, 0, leaders)
     expected = encode_produce_response(12, 7, results, 250, leaders)
     assert with_throttle_time(ApiKey.PRODUCE, 12, [frame], 250) == [expected]

@@ -17,7 +17,8 @@ cli = CommandRunner()
 
 
 async def test_a_quota_holds_for_its_user_under_any_client_id(kafka: Cluster) -> None:
-    topic, admin = await kafka.topic(partitions=1), ("--command-config", kafka.client_file())
+    topic = await kafka.topic(partitions=1)
+    admin = ("--command-config", kafka.client_file())
     leader = kafka.leader(topic).node_id
     await cli.run("quotas set --user writer producer_byte_rate=10", *admin)
 

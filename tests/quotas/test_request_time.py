@@ -31,7 +31,8 @@ class Served:
     """A client with 10 percent, whose requests pass `checks` and then cost `handling` seconds."""
 
     def __init__(self) -> None:
-        self.time = self.handling = 0.0
+        self.time = 0.0
+        self.handling = 0.0
         self.checks: list[float] = []
         turns = Turns(self.now)
         context: Any = SimpleNamespace(rights=SimpleNamespace(enabled=True), turns=turns)
@@ -89,7 +90,8 @@ async def test_the_checks_of_acls_cost_request_time(served: Served) -> None:
 async def test_a_stall_of_the_broker_is_not_owed_by_the_client(served: Served) -> None:
     served.handling = 30.0
     await served.throttle_ms()
-    served.time, served.handling = served.time + 12, 0.0
+    served.time = served.time + 12
+    served.handling = 0.0
     for connection in served.listeners.connections:
         connection.unmute()
     assert await served.throttle_ms() == 0

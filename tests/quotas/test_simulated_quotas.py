@@ -49,8 +49,10 @@ async def test_the_response_leaves_at_once_and_the_next_request_waits(sim: Simul
     async with kraft.connect("any:9092") as k, ClusterClient("any:9092", ClusterOptions("greedy")) as cluster:
         await k.topic("t").create(partitions=1)
         await cluster.refresh()
-        connection, began = await cluster.connection(1), sim.now
-        first, second = produce(connection, 30 * RATE, version), produce(connection, 10, version)
+        connection = await cluster.connection(1)
+        began = sim.now
+        first = produce(connection, 30 * RATE, version)
+        second = produce(connection, 10, version)
         assert 19_900 < (await first).throttle_ms < 20_100
         assert (await k.topic("t").send(b"of another client")).offset == 1
         assert sim.now - began < 1

@@ -17,7 +17,8 @@ from tests.registry.rest_client import Refused, Rest, record, reference
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("registry-clients")]
 
-A, AB = record("a"), record("a", "b")
+A = record("a")
+AB = record("a", "b")
 RULES = {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}
 
 

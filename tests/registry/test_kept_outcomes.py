@@ -22,7 +22,8 @@ async def test_an_outcome_is_kept_within_a_limit_and_a_failure_is_not(
         await asyncio.sleep(0)
         return perform(job)
 
-    parser, texts = Parser(run_job), ['"int"', '"long"', '"float"', '"bytes"', '"null"']
+    parser = Parser(run_job)
+    texts = ['"int"', '"long"', '"float"', '"bytes"', '"null"']
     assert await asyncio.gather(*(parser.serialize(Source("AVRO", text)) for text in texts * 4)) == texts * 4
     assert len(jobs) == 5
     for _ in range(2):

@@ -33,7 +33,8 @@ async def test_the_first_write_makes_a_topic_that_users_cannot_harm(tmp_path: Pa
         ClusterClient(plan.bootstrap) as client,
     ):
         await cluster.start()
-        rest, admin = Rest(plan.nodes[0].node_port), Admin(client, PATIENCE)
+        rest = Rest(plan.nodes[0].node_port)
+        admin = Admin(client, PATIENCE)
         assert (rest.get("/subjects"), rest.register("s", "{")) == ([], Refused(42201))
         with pytest.raises(KafkaError, match="is internal"):
             await admin.create_topic(SCHEMAS)

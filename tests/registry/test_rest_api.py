@@ -17,9 +17,12 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("registry")]
 
-A, AB, ABC = record("a"), record("a", "b"), record("a", "b", "c")
+A = record("a")
+AB = record("a", "b")
+ABC = record("a", "b", "c")
 BREAKING = record(price="int")
-MONEY, INVOICE = record("cents", name="Money"), record(name="Invoice", total="Money")
+MONEY = record("cents", name="Money")
+INVOICE = record(name="Invoice", total="Money")
 PROTO = 'syntax = "proto3"; package shop; message Order { %s }'
 
 
@@ -27,7 +30,8 @@ def test_a_schema_has_one_id_in_all_subjects(rest: Rest, context: str) -> None:
     assert [rest.register(*request) for request in [("s", A), ("s", AB), ("s", A), ("t", AB)]] == [1, 2, 1, 2]
     text = A.replace(" ", "")
     guid = str(UUID(hashlib.md5(text.encode()).hexdigest()))
-    s, t = f"{context}s", f"{context}t"
+    s = f"{context}s"
+    t = f"{context}t"
     first = {"subject": s, "version": 1, "id": 1, "guid": guid, "schemaType": "AVRO", "schema": text}
     assert rest.get("/subjects/s/versions/1") == rest.post("/subjects/s", A) == first
     assert rest.get("/schemas/ids/1") == first
@@ -192,7 +196,8 @@ def test_an_import_keeps_ids_versions_and_texts(rest: Rest) -> None:
     assert rest.register("s", A, id=70) == rest.put("/mode", mode="IMPORT") == Refused(42205)
     rest.put("/mode?force=true", mode="IMPORT")
     assert rest.register("s", A) == Refused(42205)
-    guid, flawed = str(UUID(int=70)), A.replace('"default": 0', '"default": "none"')
+    guid = str(UUID(int=70))
+    flawed = A.replace('"default": 0', '"default": "none"')
     assert [rest.register("s", flawed, id=70, version=5, guid=guid) for _ in range(2)] == [70, 70]
     assert rest.register("s", BREAKING, id=40) == 40
     assert rest.register("u", AB, id=70) == Refused(42205)  # schema-registry 1748
@@ -290,7 +295,8 @@ def test_a_protobuf_descriptor_and_its_text_find_each_other(rest: Rest) -> None:
 
 def test_protobuf_fields_may_change_their_order_and_a_map_may_go(rest: Rest) -> None:
     """Redpanda 26858 and 30374."""
-    one, two = "int32 a = 1;", "map<string, int32> b = 2;"
+    one = "int32 a = 1;"
+    two = "map<string, int32> b = 2;"
     texts = (PROTO % fields for fields in (one + two, two + one, one))
     found = [rest.post("/subjects/s/versions?normalize=true", text, schemaType="PROTOBUF") for text in texts]
     assert [response["id"] for response in found] == [1, 1, 2]

@@ -85,8 +85,10 @@ async def test_the_acls_of_a_topic_cover_its_subjects(tmp_path: Path) -> None:
         with_registry(plan_cluster(1, 1, tmp_path)), IDS_FROM_1, secure=True
     ) as cluster:
         await cluster.start()
-        (node,), security = cluster.plan.nodes, cluster.security
-        tls, port = ssl.create_default_context(cafile=security.authority), node.registry_port
+        (node,) = cluster.plan.nodes
+        security = cluster.security
+        tls = ssl.create_default_context(cafile=security.authority)
+        port = node.registry_port
         admin, writer, reader = (Rest(port, "", tls, f"{user}:{security.passwords[user]}") for user in USERS)
 
         def connect(user: str) -> ClusterClient:

@@ -87,7 +87,8 @@ STEPS = st.tuples(
 @given(st.lists(STEPS, min_size=15, max_size=40))
 def test_no_compaction_changes_the_state_or_frees_an_id(steps: list[tuple[str, str, str, bool]]) -> None:
     """schema-registry 2961 and 4420, Redpanda 17091."""
-    logged, given_ids = Logged(), {}
+    logged = Logged()
+    given_ids = {}
     for kind, subject, text, permanent in steps:
         with suppress(RegistryError):
             if kind == "subject":

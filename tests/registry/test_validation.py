@@ -63,7 +63,8 @@ def topic(wire):
 @pytest.mark.parametrize("compression", list(Compression))
 @pytest.mark.parametrize("size", [1, 5000])
 def test_one_foreign_record_fails_its_batch(wire, root, topic, compression, size):
-    own, foreign = tag(root, f"{topic}-value"), tag(root, f"{topic}-key")
+    own = tag(root, f"{topic}-value")
+    foreign = tag(root, f"{topic}-key")
     for number, wrong in enumerate((foreign, b"\0\xff\xff\xff\xff", b"plain text", b"", own[:4])):
         valid = [own + b"data"] * size
         assert refused(wire.produce(topic, batch(*valid, wrong, own, compression=compression))) == [size]
@@ -88,7 +89,8 @@ def test_the_header_counts_before_the_prefix(wire, root, topic):
 
 
 def test_keys_have_their_own_switch(wire, root, topic):
-    key, value = tag(root, f"{topic}-key"), tag(root, f"{topic}-value")
+    key = tag(root, f"{topic}-key")
+    value = tag(root, f"{topic}-value")
     configure(wire, topic, TOPIC_RESOURCE, confluent_key_schema_validation="true")
     assert [
         refused(wire.produce(topic, batch(value, key=given_key))) for given_key in (key, None, value)

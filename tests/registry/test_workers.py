@@ -32,7 +32,8 @@ async def test_the_node_goes_on_beside_its_parsers(tmp_path: Path, monkeypatch: 
             return asyncio.create_task(asyncio.to_thread(rest.register, subject, record(subject, *fields)))
 
         assert await register("first") == 1
-        pid, jobs = used[-1]._child.pid, len(used)
+        pid = used[-1]._child.pid
+        jobs = len(used)
         os.kill(pid, signal.SIGSTOP)
         hanging = register("hanging")
         await until(lambda: len(used) > jobs)

@@ -28,8 +28,10 @@ class RunningNode:
 
     def __init__(self, directory: Path) -> None:
         (plan,) = plan_cluster(1, 1, directory).nodes
-        self.port, self.node_port = plan.kafka_port, plan.node_port
-        self.bootstrap, self.listener = f"{HOST}:{self.port}", f"{HOST}:{self.node_port}"
+        self.port = plan.kafka_port
+        self.node_port = plan.node_port
+        self.bootstrap = f"{HOST}:{self.port}"
+        self.listener = f"{HOST}:{self.node_port}"
         self.directory = directory
         self.log = directory / "log"
         self.ready: dict[str, object] = {}

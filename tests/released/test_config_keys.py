@@ -14,7 +14,8 @@ from tests.released.running_node import NODE_ID, PATIENCE, RunningNode, properti
 
 pytestmark = pytest.mark.cluster
 
-BROKER, GROUP = 4, 32
+BROKER = 4
+GROUP = 32
 """Kafka's resource types."""
 DEFAULT_SOURCE = 5
 

@@ -68,7 +68,8 @@ async def test_calls_and_connections_by_purpose(cluster: ClusterClient, topic: s
     response = await cluster.call(NODE_ID, ApiKey.METADATA, request, cluster.options.request_timeout)
     assert response.topics == (await cluster.call_any(ApiKey.METADATA, request)).topics
     purpose = cluster.new_purpose("audit")
-    own, shared = await cluster.connection(NODE_ID, purpose), await cluster.connection(NODE_ID)
+    own = await cluster.connection(NODE_ID, purpose)
+    shared = await cluster.connection(NODE_ID)
     assert cluster.connected(NODE_ID, purpose) is own
     cluster.close_purpose(purpose)
     assert (own.is_open, shared.is_open) == (False, True)
@@ -158,7 +159,8 @@ async def test_ways_to_wait() -> None:
         await Backoff().pause()
         return DisconnectedError("silent")
 
-    loop, bell = asyncio.get_running_loop(), Bell()
+    loop = asyncio.get_running_loop()
+    bell = Bell()
     with pytest.raises(DisconnectedError, match="silent"):
         await watched(loop.create_future(), FIRST_BACKOFF, give_up)
     with pytest.raises(TimeoutError):

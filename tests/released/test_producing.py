@@ -107,7 +107,9 @@ async def test_a_batch() -> None:
 
 
 async def test_a_lane(cluster: ClusterClient, topic: str) -> None:
-    stored, released, failures = [], [], []
+    stored = []
+    released = []
+    failures = []
     async with IdempotentProducer(cluster) as producer:
         context = LaneContext(
             cluster=cluster,

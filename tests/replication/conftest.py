@@ -124,7 +124,8 @@ class Settings:
         self._broker = BrokerConfiguration(broker_id, static)
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        values, of_level = image.configs.topic(topic), self._broker.log_config(image, topic)
+        values = image.configs.topic(topic)
+        of_level = self._broker.log_config(image, topic)
         return LogConfig(
             flush_messages=int(values.get("flush.messages", 2**63 - 1)),
             flush_ms=int(values.get("flush.ms", 2**63 - 1)),

@@ -189,7 +189,8 @@ def test_a_log_that_is_being_opened_gets_the_latest_role(make_bench: Make) -> No
 def test_a_replica_that_leaves_and_comes_back_before_its_turn_keeps_its_log(bench: Any) -> None:
     """The result is as if the broker had received both changes at once."""
     bench.produce(1, acks=1)
-    replicas, log = bench.brokers[1].replicas, bench.partition(1).log
+    replicas = bench.brokers[1].replicas
+    log = bench.partition(1).log
     for targets in ((2, 3), (2, 3, 1)):
         move = AlterPartitionReassignments((Reassignment("t", 0, targets),))
         bench.controller.ask(move, bench.now)

@@ -111,7 +111,8 @@ def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Ca
     """
     bench = make_bench(2)
     bench.create((1, 2))
-    follower, leader = bench.partition(1), bench.partition(2)
+    follower = bench.partition(1)
+    leader = bench.partition(2)
     for partition, epochs in ((follower, (0, 0, 1, 3, 3)), (leader, (0, 0, 2, 2, 2))):
         for epoch in epochs:
             partition.log.append_as_leader(_batch(), epoch, 1_700_000_000_000)

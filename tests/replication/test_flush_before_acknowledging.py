@@ -171,7 +171,8 @@ def test_batches_appended_in_steps_are_acknowledged_after_their_sync(
 ) -> None:
     for _ in range(2 * BATCHES_PER_STEP + 7):
         durable.produce(1)
-    exchange, follower = durable.ask(2, 1), durable.partition(2)
+    exchange = durable.ask(2, 1)
+    follower = durable.partition(2)
     fetcher = durable.brokers[2].replicas.fetchers[1]
     content = bytearray(exchange.content)
     content[-1] ^= is_end_corrupt

@@ -130,7 +130,8 @@ def test_a_follower_without_space_acknowledges_only_what_it_has_synced(
     bench.fetch(2, 1)
     first, second = (bench.awaiting(1, bench.produce(1, bytes(100))) for _ in range(2))
     bench.sync(1)
-    log, storage = bench.partition(2).log, bench.brokers[2].host.storage
+    log = bench.partition(2).log
+    storage = bench.brokers[2].host.storage
     log.config = type(log.config)(segment_bytes=200, flush_messages=1)  # each batch is one write
     storage.capacity = storage.used + 250
     bench.fetch(2, 1)

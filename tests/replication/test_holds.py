@@ -40,7 +40,8 @@ def bench(make_bench):
 
 def test_retention_stops_at_the_lowest_hold(bench):
     replica = bench.partition(1)
-    upload, dead_letters = RetentionHold("upload", 3), RetentionHold("dead letters", 1)
+    upload = RetentionHold("upload", 3)
+    dead_letters = RetentionHold("dead letters", 1)
     replica.holds.place(upload)
     replica.holds.place(dead_letters)
     assert replica.deletable_end() == 1
@@ -52,7 +53,8 @@ def test_retention_stops_at_the_lowest_hold(bench):
 
 def test_records_commit_only_when_the_holds_of_the_replica_and_of_the_broker_are_gone(bench):
     replica = bench.partition(1)
-    move, snapshot_point = CommitHold("log move"), CommitHold("snapshot point")
+    move = CommitHold("log move")
+    snapshot_point = CommitHold("snapshot point")
     replica.holds.place(move)
     replica.outbox.holds.place(snapshot_point)
     bench.produce(1)

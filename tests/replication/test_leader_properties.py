@@ -74,7 +74,8 @@ def test_only_a_follower_with_all_committed_records_is_proposed(
 def test_no_follower_is_added_to_a_change_that_was_sent(
     leader: LeaderRole, now: float, high_watermark: int
 ) -> None:
-    before, leader.is_proposal_sent = leader.isr, True
+    before = leader.isr
+    leader.is_proposal_sent = True
     if not isinstance(before, CommittedIsr):
         assert not any(leader.proposes_to_add(broker, high_watermark, now) for broker in leader.followers)
         assert leader.isr == before

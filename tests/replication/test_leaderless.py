@@ -44,7 +44,8 @@ def test_a_report_lists_the_last_epochs_that_have_records():
 
 
 def test_reports_go_in_rounds_of_limited_heartbeats_until_a_leader_is_elected():
-    leaderless, keys = LeaderlessReplicas(), [(bytes(16), index) for index in range(ITEMS_PER_STEP + 1)]
+    leaderless = LeaderlessReplicas()
+    keys = [(bytes(16), index) for index in range(ITEMS_PER_STEP + 1)]
     for key in keys:
         leaderless.note(key, None, LEADERLESS, 0.0)
     for _ in range(2):

@@ -18,7 +18,8 @@ def test_a_request_asks_for_a_bounded_number_of_partitions_and_the_rest_follows(
     bench = make_bench()
     count = fetcher.MAX_CHANGES + 2
     bench.create(*[(1, 2, 3)] * count)
-    sizes, waits = [], []
+    sizes = []
+    waits = []
     for _ in range(3):
         request = bench.fetch(2, 1).request
         sizes.append(len(request.changed))

@@ -41,7 +41,8 @@ def batch(offset, *values, leader_epoch=7, **fields):
 class Mirrored(Bench):
     def __init__(self, **configs):
         super().__init__()
-        self.skipped, self.compacted = [], []
+        self.skipped = []
+        self.compacted = []
         self.create((1, 2, 3), min_insync_replicas=2, **configs)
         self.topic_id = self.image.topics.by_name["t"].topic_id
         self.order(
@@ -97,7 +98,8 @@ class Mirrored(Bench):
 
 
 def test_a_copy_begins_at_a_far_start_inside_a_batch():
-    bench, far = Mirrored(), 5_000_000_000
+    bench = Mirrored()
+    far = 5_000_000_000
     bench.copy.position(bench.now)
     bench.copy.out_of_range(far + 1, far + 2, bench.now)
     assert bench.copy.position(bench.now).offset == far + 1
@@ -155,7 +157,8 @@ def test_a_copy_that_ends_in_a_gap_claims_no_epoch_of_the_source():
 @pytest.mark.parametrize(("room", "position"), [(0, (1, 7)), (700_000, (2, -1))], ids=["none", "a part"])
 def test_a_copy_names_an_epoch_only_for_its_last_batch_if_a_full_disk_ends_an_append(room, position):
     """The source's epoch 7 ends at offset 1. For a fetch of (2, 7), the source would report a truncation."""
-    bench, value = Mirrored(cleanup_policy="compact", segment_bytes=1 << 20), bytes(600_000)
+    bench = Mirrored(cleanup_policy="compact", segment_bytes=1 << 20)
+    value = bytes(600_000)
     bench.answer(batch(0, b"a"), end=1)
     storage = bench.brokers[1].host.storage
     storage.capacity = storage.used + room
@@ -196,7 +199,8 @@ def test_only_compaction_during_a_long_standstill_may_hide_tombstones(days, offs
 
 
 def test_a_copy_that_may_have_missed_tombstones_goes_on_once_the_metadata_say_so():
-    bench, later_ms = Mirrored(cleanup_policy="compact"), WALL_MS + 2 * DAY_MS
+    bench = Mirrored(cleanup_policy="compact")
+    later_ms = WALL_MS + 2 * DAY_MS
     bench.answer(batch(0, b"a"), end=1)
     bench.answer(batch(5, b"b"), end=6, now_ms=later_ms)
     assert bench.copy.position(bench.now + 100) is None
@@ -215,7 +219,8 @@ def test_a_copy_that_may_have_missed_tombstones_goes_on_once_the_metadata_say_so
 @pytest.mark.parametrize(("offset", "kind"), [(1, ProblemKind.MISSED_TOMBSTONES), (0, None)])
 def test_a_truncation_does_not_hide_the_age_of_the_records_that_it_keeps(offset, kind):
     """The old site of a reversal has the keys of last week, and the active site has compacted since."""
-    bench, now_ms = Mirrored(cleanup_policy="compact"), WALL_MS + 7 * DAY_MS
+    bench = Mirrored(cleanup_policy="compact")
+    now_ms = WALL_MS + 7 * DAY_MS
     bench.answer(batch(0, b"a"), end=1)
     bench.replicate()
     bench.order(TruncateMirrorTopic("old", SOURCE, {0: offset}))
@@ -227,7 +232,8 @@ def test_a_truncation_does_not_hide_the_age_of_the_records_that_it_keeps(offset,
 
 
 def test_a_copy_that_moves_but_stays_far_behind_may_miss_tombstones():
-    bench, half_a_day_ms = Mirrored(cleanup_policy="compact"), DAY_MS // 2
+    bench = Mirrored(cleanup_policy="compact")
+    half_a_day_ms = DAY_MS // 2
     for offset in range(3):
         assert bench.answer(batch(offset, b"a"), end=9, now_ms=WALL_MS + offset * half_a_day_ms) is None
     problem = bench.answer(batch(5, b"b"), end=9, now_ms=WALL_MS + 3 * half_a_day_ms)
@@ -284,7 +290,8 @@ def test_a_promotion_takes_an_offset_only_for_an_open_transaction():
 @pytest.mark.parametrize("policy", ["delete", "compact,delete"])
 @pytest.mark.parametrize(("first", "skipped"), [(5, range(1, 5)), (4, range(1, 4))], ids=["whole", "inside"])
 def test_a_copy_goes_on_at_the_start_of_a_source_that_has_passed_it(policy, first, skipped):
-    bench, later_ms = Mirrored(cleanup_policy=policy), WALL_MS + 2 * DAY_MS
+    bench = Mirrored(cleanup_policy=policy)
+    later_ms = WALL_MS + 2 * DAY_MS
     bench.answer(batch(0, b"a"), end=1)
     bench.copy.out_of_range(5, 7, bench.now)
     assert bench.copy.position(bench.now)[:2] == (5, -1)

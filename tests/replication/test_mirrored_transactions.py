@@ -111,7 +111,8 @@ def test_a_leader_that_ends_before_the_promoted_start_keeps_its_new_records():
 
 
 def test_a_transaction_with_a_record_left_stays_open():
-    bench, second = Mirrored(), PRODUCER | {"base_sequence": 1}
+    bench = Mirrored()
+    second = PRODUCER | {"base_sequence": 1}
     first = batch(0, b"deleted", transactional=True, **PRODUCER)
     bench.answer(first + batch(1, b"kept", transactional=True, **second), end=2)
     for _ in range(2):

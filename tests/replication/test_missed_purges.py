@@ -58,7 +58,9 @@ def purge(bench, number: int) -> None:
 def table(bench, number: int) -> dict[bytes, bytes]:
     """The keys that a `read_committed` consumer of this replica ends with."""
     log = bench.partition(number).log
-    stable, found, offset = log.last_stable_offset(log.end_offset), {}, log.start_offset
+    stable = log.last_stable_offset(log.end_offset)
+    found = {}
+    offset = log.start_offset
     aborted = {producer for producer, _ in log.aborted_transactions(offset, stable)}
     while offset < stable:
         data = log.read(offset, 1 << 20, up_to=stable).bytes()
@@ -137,7 +139,8 @@ def test_a_purge_between_a_fetch_and_its_reply_is_noticed(away):
     running = cleaning(away, 1, days=6)  # began while broker 3 was fenced
     come_back(away, 3)
     away.lose_connection(3, 1)
-    fetcher, leader = away.brokers[3].replicas.fetchers[1], away.brokers[1]
+    fetcher = away.brokers[3].replicas.fetchers[1]
+    leader = away.brokers[1]
     request = away.next_fetch(3, 1)
     session = leader.sessions.receive(request, leader.replicas.up_to_date, away.now)
     run(running)

@@ -48,7 +48,8 @@ def assert_only_the_last_stay_for_the_grace_time(log):
 def copied_by_follower(replicas_in_sync):
     bench = Bench()
     bench.create((1, 2))
-    leader, follower = bench.partition(1), bench.partition(2)
+    leader = bench.partition(1)
+    follower = bench.partition(2)
     for producer in range(20):
         leader.append(bytearray(batch_of(producer, LAST_WEEK)), 1, bench.now, WALL_MS, Origin.CLIENT)
     follower.log.expire_producers(WALL_MS)

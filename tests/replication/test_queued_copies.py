@@ -14,7 +14,8 @@ LARGE = 500
 
 @pytest.mark.parametrize("cause", ["full disk", "wrong checksum"])
 def test_a_refused_large_batch_is_not_fetched_again_at_once(bench: Bench, cause: str) -> None:
-    broker, follower = bench.brokers[2], bench.partition(2)
+    broker = bench.brokers[2]
+    follower = bench.partition(2)
     serve(follower.log, LARGE)
     bench.produce(1, bytes(LARGE))
     exchange = bench.ask(2, 1)
@@ -36,11 +37,13 @@ def test_a_refused_large_batch_is_not_fetched_again_at_once(bench: Bench, cause:
 def test_a_stalled_disk_holds_up_a_reply_once_and_spares_the_other_logs(make_bench) -> None:
     bench = make_bench(2)
     bench.create(*[(1, 2)] * 4)
-    *stalled, healthy = followers = [bench.partition(2, index) for index in range(4)]
+    followers = [bench.partition(2, index) for index in range(4)]
+    *stalled, healthy = followers
     for follower in followers:
         serve(follower.log, LARGE).queue_small_appends(True)
         bench.produce(1, index=follower.index)
-    exchange, waits = bench.ask(2, 1), 0
+    exchange = bench.ask(2, 1)
+    waits = 0
     fetcher = bench.brokers[2].replicas.fetchers[1]
     for step in fetcher.apply_steps(exchange.reply, memoryview(exchange.content), bench.now):
         if isinstance(step, Busy):

@@ -42,7 +42,8 @@ class Walk:
     """The public methods are the steps. Each acts on one broker, if that broker can take the step."""
 
     def __init__(self, seed: int) -> None:
-        self._rng = rng = random.Random(seed)
+        rng = random.Random(seed)
+        self._rng = rng
         self._bench = Bench()
         self._min_isr = rng.choice((1, 2))
         self._bench.create(BROKERS, min_insync_replicas=self._min_isr, flush_messages=rng.choice((1, 1000)))
@@ -51,11 +52,13 @@ class Walk:
         self._committed: list[tuple[int, int]] = []
 
     def produce(self, number: int) -> None:
-        bench, replica = self._bench, self._bench.partition(number)
+        bench = self._bench
+        replica = self._bench.partition(number)
         if isinstance(replica.role, LeaderRole):
             appended = bench.produce(number, acks=1)
             if waiter := bench.awaiting(number, appended, TIMEOUT):
-                end, deadline = appended.last_offset + 1, bench.now + TIMEOUT
+                end = appended.last_offset + 1
+                deadline = bench.now + TIMEOUT
                 self._waiting.append((replica, replica.role, end, deadline, waiter))
 
     def fetch(self, number: int) -> None:
@@ -163,7 +166,8 @@ WEIGHTS: dict[Callable[[Walk, int], None], int] = {
 
 @pytest.mark.parametrize("seed", range(0, 30, stride()))
 def test_no_step_leaves_a_commit_a_notice_or_a_deadline_behind(seed: int) -> None:
-    walk, rng = Walk(seed), random.Random(seed)
+    walk = Walk(seed)
+    rng = random.Random(seed)
     for step in rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=150):
         number = rng.choice(BROKERS)
         print(step.__name__, number)

@@ -24,7 +24,8 @@ def test_a_leader_does_not_act_as_a_follower(
     bench: Bench, invariant: str, act: Callable[[LocalReplica], None]
 ) -> None:
     bench.produce(1)
-    leader, before = bench.partition(1), bench.log_of(1)
+    leader = bench.partition(1)
+    before = bench.log_of(1)
     seen: list[ViolatedInvariantError] = []
     with watching_invariants(seen.append), pytest.raises(ViolatedInvariantError, match=invariant) as raised:
         act(leader)

@@ -93,7 +93,8 @@ def test_a_high_watermark_is_sent_again_if_the_follower_has_ignored_it(many: Any
     many.produce(1, index=3)
     many.fetch(2, 1)
     ignored = many.ask(2, 1)
-    fetcher, follower = many.brokers[2].replicas.fetchers[1], many.partition(2, 3)
+    fetcher = many.brokers[2].replicas.fetchers[1]
+    follower = many.partition(2, 3)
     fetcher._give_up(follower.key)
     many.deliver(2, 1, ignored)
     assert follower.high_watermark == 0
@@ -169,7 +170,8 @@ def test_a_lost_session_begins_anew_with_everything(many: Any) -> None:
 
 def test_requests_out_of_turn_are_refused(many: Any, refused: Refused) -> None:
     exchange = many.fetch(2, 1)
-    sessions, lookup = many.brokers[1].sessions, many.brokers[1].replicas.by_key
+    sessions = many.brokers[1].sessions
+    lookup = many.brokers[1].replicas.by_key
     session_id = exchange.reply.session_id
     for changes, code in (
         ({"session_id": session_id + 1, "session_epoch": 2}, ErrorCode.FETCH_SESSION_ID_NOT_FOUND),
@@ -193,7 +195,8 @@ def test_a_late_request_of_the_previous_session_acknowledges_nothing(many: Any, 
     many.lose_connection(2, 1)
     many.brokers[2].replicas.find("t", 0).log.truncate_to(0)
     many.fetch(2, 1)
-    sessions, lookup = many.brokers[1].sessions, many.brokers[1].replicas.by_key
+    sessions = many.brokers[1].sessions
+    lookup = many.brokers[1].replicas.by_key
     assert refused(sessions.receive, late, lookup, many.now) is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
     assert many.partition(1).high_watermark == 0
 
@@ -374,7 +377,8 @@ def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: boo
     total = 2 * BATCHES_PER_STEP + 7
     for _ in range(total):
         many.produce(1)
-    exchange, follower = many.ask(2, 1), many.partition(2, 0)
+    exchange = many.ask(2, 1)
+    follower = many.partition(2, 0)
     fetcher = many.brokers[2].replicas.fetchers[1]
     ends = set()
     for _ in fetcher.apply_steps(exchange.reply, memoryview(exchange.content), many.now):
@@ -396,7 +400,8 @@ def test_no_step_appends_behind_a_batch_of_a_later_epoch(many: Any, offset: int)
     total = BATCHES_PER_STEP + 7
     for _ in range(total):
         many.produce(1)
-    exchange, follower = many.ask(2, 1), many.partition(2, 0)
+    exchange = many.ask(2, 1)
+    follower = many.partition(2, 0)
     content = bytearray(exchange.content)
     stamp(content, size_of_batches(content, offset), offset, follower.leader_epoch + 1)
     many.brokers[2].replicas.fetchers[1].apply(exchange.reply, memoryview(content), many.now)

@@ -66,7 +66,8 @@ def test_only_the_topics_whose_configs_changed_are_configured_anew(make_bench: C
     for name in ("t", "u", "v"):
         bench.create((1, 2, 3), (1, 2, 3), name=name)
     settings = bench.brokers[1].replicas._settings
-    asked, log_config = [], settings.log_config
+    asked = []
+    log_config = settings.log_config
 
     def counted_log_config(image: MetadataImage, topic: str) -> Any:
         asked.append(topic)
@@ -212,7 +213,8 @@ def test_led_lists_the_replicas_that_this_broker_leads(make_bench: Callable[...,
 
 
 def test_open_logs_get_manifests_when_the_cluster_reaches_their_level(bench: Any) -> None:
-    replicas, image = bench.brokers[1].replicas, bench.image
+    replicas = bench.brokers[1].replicas
+    image = bench.image
     for level in (Level.QUEUES, Level.BEST_COPY):
         replicas.apply(
             replay(image, [FeatureLevelRecord(CLUSTER_VERSION, level)], image.offset + 1), bench.now

@@ -63,7 +63,8 @@ def replica_of(batches: str, broker: int) -> LocalReplica:
 def test_a_comparison_truncates_the_batches_of_a_reused_epoch(
     leader_log: str, follower_log: str, kept: int, asks_again: bool
 ) -> None:
-    leader, follower = replica_of(leader_log, 1), replica_of(follower_log, 2)
+    leader = replica_of(leader_log, 1)
+    follower = replica_of(follower_log, 2)
     for replica in (leader, follower):
         replica.update(LED_BY_1, lambda _: 0, 0.0)
     for _ in range(3):
@@ -81,7 +82,8 @@ def test_a_gap_before_the_last_batch_needs_a_witness(keeps_entries: bool, kept: 
     for offset in (0, 17):
         stored.log.append_as_follower(build_batch([(NOW_MS, b"k", b"v")], base_offset=offset, leader_epoch=0))
     stored.log.close(clean=False)
-    settings, outbox = ReplicationSettings(), PendingWork(lambda: None)
+    settings = ReplicationSettings()
+    outbox = PendingWork(lambda: None)
     follower = LocalReplica("t", (bytes(16), 0), stored.open(), 2, settings, outbox, high_watermark=1)
     follower.update(LED_BY_1, lambda _: 0, 0.0)
     for _ in range(2):
@@ -97,7 +99,8 @@ def test_recovered_logs_need_no_sync_and_are_compared_together(count: int) -> No
     for index in range(count):
         bench.produce(1, index=index)
     bench.fetch(2, 1, times=2)
-    storage, synced = bench.brokers[2].host.storage, []
+    storage = bench.brokers[2].host.storage
+    synced = []
     storage.sync = lambda path, _inode: synced.append(path)
     bench.restart(2)
     bench.apply_metadata()
@@ -113,7 +116,8 @@ def test_recovered_logs_need_no_sync_and_are_compared_together(count: int) -> No
 
 def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
     """Each comparison may read a large batch from a cold disk, and the fetch waits meanwhile."""
-    count, bench = 100, Bench(2)
+    count = 100
+    bench = Bench(2)
     bench.create(*[(1, 2)] * count)
     for index in range(count):
         bench.produce(1, index=index)
@@ -122,7 +126,8 @@ def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
     bench.apply_metadata()
     for replica in bench.brokers[2].replicas:
         replica.log._content.restored_checksum = None  # as after a clean stop without summaries
-    fetcher, compared = bench.brokers[2].replicas.fetchers[1], []
+    fetcher = bench.brokers[2].replicas.fetchers[1]
+    compared = []
     while len(compared) < count:
         bench.produce(1, acks=1)
         request = bench.fetch(2, 1).request

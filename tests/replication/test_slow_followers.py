@@ -29,8 +29,10 @@ def line_with_backlog(monkeypatch: pytest.MonkeyPatch, replies: int, batches_per
 
 def catch_up(line: Line, is_slow: Callable[[int], bool]) -> float:
     """Return the bytes sent per byte of the log. A slow write outlasts all replies in flight."""
-    leader, follower = line.bench.partition(LEADER), line.bench.partition(FOLLOWER)
-    sent = writes = 0
+    leader = line.bench.partition(LEADER)
+    follower = line.bench.partition(FOLLOWER)
+    sent = 0
+    writes = 0
 
     def finish_write() -> None:
         finish_changes(follower.log)

@@ -26,7 +26,8 @@ from replication.log_starts import delete_records
 from tests.replication.conftest import LAG, Bench
 from tests.replication.test_damaged_replicas import rot
 
-LEADER, FOLLOWER = 1, 2
+LEADER = 1
+FOLLOWER = 2
 WAIT = 0.5
 
 
@@ -36,7 +37,8 @@ class Line:
     def __init__(
         self, partitions: int = 1, window: int = 10 << 20, partition_bytes: int = 1 << 20, **configs: object
     ) -> None:
-        self.bench = bench = Bench(2)
+        bench = Bench(2)
+        self.bench = bench
         bench.create(*[(LEADER, FOLLOWER)] * partitions, **configs)
         self.limits = (window, partition_bytes)
         self.fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
@@ -136,7 +138,8 @@ def test_records_in_quick_succession_share_a_reply() -> None:
 
 
 def test_the_window_bounds_the_bytes_in_flight_and_a_limit_each_partition() -> None:
-    window, value = 3 * REPLY_BYTES, bytes(100_000)
+    window = 3 * REPLY_BYTES
+    value = bytes(100_000)
     line = Line(partitions=2, window=window, partition_bytes=250_000)
     for index in [0, 1] * 20:
         line.bench.produce(LEADER, value, index=index)
@@ -294,7 +297,8 @@ def test_malformed_bytes_are_refused(data: bytes) -> None:
 def line_with_epochs_in_a_gap(*, has_level: bool) -> Line:
     """The leader's epochs 0, 1 and 2 begin at 0, 3 and 6. A release before 0.6.0 has left offsets 0 and 9."""
     line = Line(cleanup_policy="compact")
-    bench, log = line.bench, line.bench.partition(LEADER).log
+    bench = line.bench
+    log = line.bench.partition(LEADER).log
     for epoch in (0, 0, 0, 1, 1, 1, 2, 2, 2, 2):
         log.append_as_leader(build_batch([(1, b"k", b"v")]), epoch, 1)
     kept = b"".join(log.read(offset, 1, up_to=10).bytes() for offset in (0, 9))
@@ -344,7 +348,8 @@ def test_a_congested_leader_collects_records_for_fewer_replies() -> None:
 
 def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:
     line = Line(2)
-    bench, behind = line.bench, line.bench.partition(LEADER, 1)
+    bench = line.bench
+    behind = line.bench.partition(LEADER, 1)
     for _ in range(6):
         bench.produce(LEADER, bytes(600_000), index=1)
     behind.high_watermark = behind.log.end_offset  # as if the follower were out of sync
@@ -359,8 +364,10 @@ def test_a_backlog_does_not_queue_in_front_of_the_tail() -> None:
 
 @pytest.mark.parametrize(("delay", "transfer", "most"), [(0.1, 0.01, 30), (0.001, 0.05, 3)])
 def test_the_window_of_a_backlog_fits_its_line(delay: float, transfer: float, most: int) -> None:
-    window, arrivals = BacklogWindow(), deque[float]()
-    now = free_at = 0.0
+    window = BacklogWindow()
+    arrivals = deque[float]()
+    now = 0.0
+    free_at = 0.0
     for number in range(200):
         while not window.is_full:
             free_at = max(free_at, now) + transfer
@@ -374,7 +381,8 @@ def test_the_window_of_a_backlog_fits_its_line(delay: float, transfer: float, mo
 
 def resting_line() -> tuple[Line, list[str]]:
     """A line with one record whose follower asks for the long wait, and the wake-ups of its session."""
-    line, wakes = Line(), []
+    line = Line()
+    wakes = []
     line.wait = RESTING_WAIT
     line.produce()
     for _ in range(3):

@@ -52,7 +52,8 @@ def copied(bench: Bench, seconds: int, *pairs: tuple[int, ...]) -> int:
 def test_a_broker_keeps_its_rate_and_the_replicas_catch_up(
     side: str, replicas: list[tuple[int, ...]]
 ) -> None:
-    bench, pairs = behind(side, replicas, 100 // len(replicas)), sorted(set(replicas))
+    bench = behind(side, replicas, 100 // len(replicas))
+    pairs = sorted(set(replicas))
     assert copied(bench, 5, *pairs) == pytest.approx(5 * RATE, abs=2 * FETCH)
     copied(bench, 7, *pairs)
     bench.alter(1)

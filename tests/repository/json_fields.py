@@ -71,7 +71,8 @@ def broker_routes() -> dict[str, list[str]]:
 
 def _described(document: Schema) -> dict[str, list[str]]:
     definitions = document["components"]["schemas"] | {"Int64": {"type": "integer"}}
-    routes, failures = {}, []
+    routes = {}
+    failures = []
     for path, methods in document["paths"].items():
         for method, route in methods.items():
             parts = {f"{each['in']}.{each['name']}": each for each in route["parameters"]}

@@ -206,7 +206,8 @@ def _broken_calls(name: str, old: list[str] | None, new: Any) -> Iterator[str]:
         yield f"{name}()"
         return
     for place, parameter in enumerate(old):
-        bare, may_be_left_out = parameter.strip("*?"), parameter.endswith("?")
+        bare = parameter.strip("*?")
+        may_be_left_out = parameter.endswith("?")
         places = [index for index, each in enumerate(new) if each.strip("*?") == bare]
         moved = not parameter.startswith("*") and places != [place]
         if not places or moved or (may_be_left_out and not new[places[0]].endswith("?")):
@@ -219,7 +220,8 @@ def _broken_calls(name: str, old: list[str] | None, new: Any) -> Iterator[str]:
 
 def _renew() -> None:
     """Add today's entries to the released list, one entry a line."""
-    released, today = json.loads(RELEASED.read_text()), surface()
+    released = json.loads(RELEASED.read_text())
+    today = surface()
     if missing := list(taken_away(released, today)):
         raise SystemExit("released, and missing:\n" + "\n".join(missing))
     describe = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]

@@ -6,7 +6,8 @@ from tests.repository.acyclic_modules import AcyclicModules
 
 
 def test_a_cycle_breaks_the_contract() -> None:
-    contract, graph = AcyclicModules("cycles", {}, {}), ImportGraph()
+    contract = AcyclicModules("cycles", {}, {})
+    graph = ImportGraph()
     for importer, imported in ("ab", "ac", "bc"):
         graph.add_import(importer=importer, imported=imported)
     assert contract.check(graph, verbose=False).kept

@@ -18,7 +18,9 @@ SKIP = re.compile(r"mark\.linux|skipif")
 def unmarked_tests(source: str) -> list[ast.stmt]:
     if not FACILITY.search(source) or re.search(r"^pytestmark = .*mark\.linux", source, re.MULTILINE):
         return []
-    lines, texts, definitions = source.splitlines(), {}, {}
+    lines = source.splitlines()
+    texts = {}
+    definitions = {}
     for node in ast.parse(source).body:
         if (
             name := ast.unparse(node.targets[0])
@@ -26,7 +28,8 @@ def unmarked_tests(source: str) -> list[ast.stmt]:
             else getattr(node, "name", "")
         ):
             first = min(each.lineno for each in (node, *getattr(node, "decorator_list", ())))
-            texts[name], definitions[name] = "\n".join(lines[first - 1 : node.end_lineno]), node
+            texts[name] = "\n".join(lines[first - 1 : node.end_lineno])
+            definitions[name] = node
     needing = [name for name, text in texts.items() if FACILITY.search(text)]
     for helper in needing:  # the list grows by the users of each helper
         use = re.compile(rf"(?<![\w.]){re.escape(helper)}\b")

@@ -89,7 +89,8 @@ def test_results_of_an_earlier_release_hold_until_their_subject_changes(checkout
     git("init", "--quiet")
     git("add", ".")
     git("commit", "--quiet", "--message", "Release 1.2.3")
-    pages, table = RELEASE["RESULT_PAGES"].keys(), 'releases = [{{ version = "1.2.3", commit = "{}" }}]'
+    pages = RELEASE["RESULT_PAGES"].keys()
+    table = 'releases = [{{ version = "1.2.3", commit = "{}" }}]'
     assert stale_after("kraft/version.py", '__version__ = "1.2.4"') == pages
     assert stale_after("tests/releases.toml", table.format("0" * 40)) == pages
     assert stale_after("tests/releases.toml", table.format(git("rev-parse", "HEAD"))) == set()

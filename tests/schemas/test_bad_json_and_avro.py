@@ -18,7 +18,8 @@ from tests.schemas.checks import damaged, parsed, rules, verdict
 from tests.schemas.json_schema import generation as json_schema
 from tests.schemas.json_schema.generation import INTEGER, NUMBER, closed
 
-AVRO, JSON = SchemaType.AVRO, SchemaType.JSON
+AVRO = SchemaType.AVRO
+JSON = SchemaType.JSON
 MALFORMED = {
     "empty": ("", "not JSON"),
     "two values": ("{} {}", "not JSON"),

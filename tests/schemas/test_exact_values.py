@@ -159,7 +159,8 @@ def test_a_key_counts_once():
 
 def row_pool() -> DescriptorPool:
     """The message Row has one field for each type, with the type's name. Building it needs no compiler."""
-    pool, file = DescriptorPool(), FileDescriptorProto(name="row.proto", syntax="proto3")
+    pool = DescriptorPool()
+    file = FileDescriptorProto(name="row.proto", syntax="proto3")
     for module in (any_pb2, duration_pb2, struct_pb2, timestamp_pb2, wrappers_pb2):
         file.dependency.append(pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb).name)
     file.enum_type.add(name="State", value=[{"name": "NEW", "number": 0}, {"name": "PAID", "number": 1}])
@@ -202,7 +203,8 @@ def stored_in_protobuf(field: str, text: str) -> object:
 @example("9007199254740993.0", False)
 @example("1e39", True)
 def test_a_protobuf_number_is_exact_or_refused(text, is_quoted):
-    sent, meant = f'"{text}"' if is_quoted else text, Fraction(text)
+    sent = f'"{text}"' if is_quoted else text
+    meant = Fraction(text)
     is_long = meant.denominator == 1 and -(2**63) <= meant < 2**63
     assert stored_in_protobuf("int64", sent) == (meant if is_long else None)
     for field, bits in (("float", 23), ("double", 53)):

@@ -59,7 +59,8 @@ def avro_sample(types: AvroTypes, declared: object, depth: int = 0) -> tuple[obj
 
 
 def test_a_random_avro_schema_that_registers_writes_and_reads():
-    referenced, count = {"lib.Money": json.dumps(REFERENCED)}, 0
+    referenced = {"lib.Money": json.dumps(REFERENCED)}
+    count = 0
     for seed in range(scaled(600)):
         text = json.dumps(random_type(Random(seed), []))
         try:
@@ -97,7 +98,8 @@ def test_avro_that_only_the_registrys_parser_took(schema, value):
 def test_random_json_schemas_give_the_verdicts_of_jsonschema():
     for seed in range(scaled(200)):
         schema, _ = random_pair(Random(seed))
-        write, oracle = value_writer(SchemaType.JSON, json.dumps(schema), {}), Draft202012Validator(schema)
+        write = value_writer(SchemaType.JSON, json.dumps(schema), {})
+        oracle = Draft202012Validator(schema)
         for document in DOCUMENTS:
             stored = []
             with suppress(ValueError):
@@ -180,7 +182,8 @@ TWO_LISTS = {"$schema": DRAFT_2020, "properties": {"a": list_of("number"), "b": 
     ],
 )
 def test_json_schema_by_its_specification(schema, valid, invalid):
-    text, referenced = json.dumps(schema), {name: json.dumps(tree) for name, tree in TREES.items()}
+    text = json.dumps(schema)
+    referenced = {name: json.dumps(tree) for name, tree in TREES.items()}
     parse(SchemaType.JSON, text, referenced)
     write = value_writer(SchemaType.JSON, text, referenced)
     assert json.loads(write(json.dumps(valid).encode())) == valid

@@ -24,7 +24,8 @@ HEAD = b"POST / HTTP/1.1\r\nHost: a\r\n"
 
 class Caller:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
 
     async def send(self, data: bytes) -> bytes | None:
         """The body of the response; None if the port closes the connection."""
@@ -84,7 +85,8 @@ def test_every_http_port_has_the_budget() -> None:
 
 
 async def test_no_body_is_decompressed(connect: Connect) -> None:
-    body, caller = gzip.compress(bytes(500_000)), await connect()
+    body = gzip.compress(bytes(500_000))
+    caller = await connect()
     assert await caller.post(body, b"Content-Encoding: gzip\r\n") == b"%d" % len(body)
     refusal = await caller.post(body, b"Content-Encoding: gzip\r\nConsole: 1\r\n")
     assert b"the body is compressed" in (refusal or b"")
@@ -97,7 +99,8 @@ async def test_a_header_holds_the_largest_token(connect: Connect) -> None:
 
 
 async def test_the_oldest_stranger_gives_way_and_a_node_stays(connect: Connect) -> None:
-    node, strangers = await connect(), []
+    node = await connect()
+    strangers = []
     await node.post(headers=b"Node: 1\r\n")
     for _ in range(4):
         strangers.append(await connect())
@@ -107,7 +110,8 @@ async def test_the_oldest_stranger_gives_way_and_a_node_stays(connect: Connect) 
 
 async def test_the_largest_request_gives_way(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_port, "STRANGERS_BYTES", 100_000)
-    small, large = await connect(), await connect()
+    small = await connect()
+    large = await connect()
     for _ in range(3):  # answered requests count no longer
         assert await small.post(bytes(90_000)) == b"90000"
     small.writer.write(HEAD + b"Long: " + b"x" * 30_000)

@@ -53,7 +53,9 @@ class RealDisk:
     def close(self) -> None:
         for descriptor in self._held.values():
             os.close(descriptor)
-        self._held, self._bytes, self._names = {}, {}, {}
+        self._held = {}
+        self._bytes = {}
+        self._names = {}
 
     def _count(self) -> None:
         if self.syncs_left is not None:

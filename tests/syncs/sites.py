@@ -97,7 +97,8 @@ def all_sites() -> list[Site]:
 def sites_in(path: str, source: str) -> list[Site]:
     if not any(word in source for word in ("sync", "Sync", "durable", "DirectoryNames", *DURABLE_BY_DEFAULT)):
         return []
-    lines, tree = source.splitlines(), ast.parse(source)
+    lines = source.splitlines()
+    tree = ast.parse(source)
     statements = [each for each in ast.walk(tree) if isinstance(each, ast.stmt)]
     found = []
     for number, (call, _) in enumerate(_syncs(tree)):

@@ -145,7 +145,8 @@ def _runs(items: Sequence[pytest.Item], numbers: list[int], events: _Events) -> 
     for number, test, following in zip_longest(numbers, tests, tests[1:]):
         began = time.monotonic()
         reports = runtestprotocol(test, log=False, nextitem=following)
-        failure, seen = next((_reason(each) for each in reports if each.failed), None), events.take()
+        failure = next((_reason(each) for each in reports if each.failed), None)
+        seen = events.take()
         yield Run(number, time.monotonic() - began, failure, _POWER_LOSS in seen, seen)
 
 

@@ -79,7 +79,8 @@ def test_the_periodic_round(logs_for_volume_sync):
 
 @forked
 def test_a_clean_stop():
-    cluster, left = with_two_records(NO_ROUND), []
+    cluster = with_two_records(NO_ROUND)
+    left = []
     cluster.machines[cluster.brokers[0]].process.leave(lambda: left.append(True))
     cluster.world.until("the broker does not stop", lambda: left)
     storage = lose_power(cluster)

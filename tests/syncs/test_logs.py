@@ -84,14 +84,16 @@ def clean(log: Log) -> None:
 
 @either_order
 def test_a_sync_covers_all_that_a_start_would_have_to_rebuild(keeps_names: bool) -> None:
-    replica, suffixes = synced(), (LOG, ENTRIES, OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, MANIFEST)
+    replica = synced()
+    suffixes = (LOG, ENTRIES, OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, MANIFEST)
     before = files_of(replica, *suffixes)
     lose_power(replica.storage, keeps_names=keeps_names)
     assert files_of(replica, *suffixes) == before
 
 
 def test_a_clean_stop_leaves_the_indexes_and_epochs_that_the_next_start_trusts() -> None:
-    replica, suffixes = synced(ONE_SEGMENT), (OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, ".txnindex")
+    replica = synced(ONE_SEGMENT)
+    suffixes = (OFFSET_INDEX, TIME_INDEX, LEADER_EPOCHS, ".txnindex")
     replica.log.assign_epoch(7)
     replica.log.close()
     before = files_of(replica, *suffixes)
@@ -118,7 +120,8 @@ def test_a_transaction_that_was_aborted_between_two_clean_stops_stays_aborted(
 
 
 def test_rebuilt_indexes_stay() -> None:
-    replica, path = synced(), path_of(DIRECTORY, 0, OFFSET_INDEX)
+    replica = synced()
+    path = path_of(DIRECTORY, 0, OFFSET_INDEX)
     replica.close_cleanly()
     intact = read_whole(replica.storage, path)
     replica.storage.remove_for_good(path)
@@ -146,7 +149,8 @@ def test_the_records_that_a_cleaning_has_removed_do_not_return(keeps_names: bool
     replica = synced(replace(COMPACTED, segment_bytes=2000))
     dirty = batches_of(replica.log)
     clean(replica.log)
-    cleaned, entries = batches_of(replica.log), files_of(replica, ENTRIES)
+    cleaned = batches_of(replica.log)
+    entries = files_of(replica, ENTRIES)
     lose_power(replica.storage, keeps_names=keeps_names)
     assert files_of(replica, ENTRIES) == entries
     assert batches_of(replica.open(recovery_point=END)) == cleaned != dirty
@@ -303,7 +307,8 @@ def test_a_log_without_a_manifest_stays_at_the_remote_end() -> None:
 
 
 def test_a_restored_log_keeps_the_producers_from_before_its_start() -> None:
-    storage, old = unlucky_disk(DIRECTORY), ProducerState(9, 3)
+    storage = unlucky_disk(DIRECTORY)
+    old = ProducerState(9, 3)
     old.active_ms = NOW_MS
     old.batches.append(RememberedBatch(41, 5, 0, NOW_MS))
     builder = LogBuilder(storage, DIRECTORY, WITH_ENTRIES, RemoteLog(10, 10), NOW_MS)
@@ -316,7 +321,8 @@ def test_a_restored_log_keeps_the_producers_from_before_its_start() -> None:
 
 
 def test_a_deletion_in_a_moved_log_makes_the_new_name_durable() -> None:
-    replica, moved = synced(FLUSHED), "/data/moved"
+    replica = synced(FLUSHED)
+    moved = "/data/moved"
     replica.storage.rename(DIRECTORY, moved)
     replica.log.relocate(moved, moved)
     replica.log.request_start(7)
@@ -325,7 +331,8 @@ def test_a_deletion_in_a_moved_log_makes_the_new_name_durable() -> None:
 
 
 def test_a_round_of_a_move_is_durable() -> None:
-    replica, target = synced(), "/other/t-0"
+    replica = synced()
+    target = "/other/t-0"
     replica.storage.make_directory(target)
     replica.storage.settle_names()
     run(LogCopy(replica.log._content, target).steps())

@@ -77,7 +77,8 @@ def test_the_secret_of_a_user(disk: RealDisk, tmp_path: Path) -> None:
 
 
 def test_the_seat_of_a_container(disk: RealDisk, tmp_path: Path) -> None:
-    start, seat = SimpleNamespace(directory=str(tmp_path)), Seat("origin", "cluster", 1)
+    start = SimpleNamespace(directory=str(tmp_path))
+    seat = Seat("origin", "cluster", 1)
     forming._write_seat(start, seat)
     disk.lose_power()
     assert forming._read_seat(start) == seat

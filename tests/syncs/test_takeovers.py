@@ -67,7 +67,8 @@ def test_kafka_cannot_start_on_the_remains_of_a_release(disk: RealDisk, tmp_path
     """The removals in the folders of the logs reach the disk first."""
     for syncs in range(2):
         directory = taken_over(disk, tmp_path / str(syncs))
-        kafkas, disk.syncs_left = digests(directory), syncs
+        kafkas = digests(directory)
+        disk.syncs_left = syncs
         with contextlib.suppress(PowerLossError):
             way_back.release(directory, read_record(directory / OWN_FOLDER))
         disk.lose_power(lambda folder, directory=directory: folder != directory)

@@ -29,7 +29,8 @@ from tests.takeover.oracle.settings import AS_STOPPED
 from tests.waiting import PATIENCE
 
 SAMPLES = Path(__file__).with_name("samples")
-ONE_NODE, THREE_NODES = "kafka-4.4", "kafka-4.4-three"
+ONE_NODE = "kafka-4.4"
+THREE_NODES = "kafka-4.4-three"
 KEEPS_ALL = "log.retention.ms=-1"
 """As in Kafka's file. The samples grow older than the default retention."""
 _SETTINGS = {

@@ -105,7 +105,8 @@ def test_the_default_policy_must_not_delete_a_log_that_kafka_has_compacted(direc
 def test_the_forecast_is_what_retention_then_deletes(
     segments, retention_ms, retention_bytes, has_indexes, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    folder, end = tmp_path_factory.mktemp("log") / "t-0", 0
+    folder = tmp_path_factory.mktemp("log") / "t-0"
+    end = 0
     folder.mkdir()
     for times in (*segments, []):
         batches = [
@@ -121,7 +122,8 @@ def test_the_forecast_is_what_retention_then_deletes(
 
     if has_indexes:
         opened().close(clean=True)
-    forecast, log = expiring(logs.examine_log(folder), config, 10), opened()
+    forecast = expiring(logs.examine_log(folder), config, 10)
+    log = opened()
     log.apply_retention(10, end)
     assert forecast == log.start_offset
     log.close(clean=False)
@@ -146,7 +148,8 @@ def test_the_room_until_the_release_is_compared_with_kafkas_records(directory: P
 
 
 def test_a_log_that_cannot_be_linked_needs_room_for_its_copy(directory: Path, monkeypatch) -> None:
-    elsewhere, link = largest_log(directory), os.link
+    elsewhere = largest_log(directory)
+    link = os.link
 
     def link_on_one_disk(source: Path, target: Path) -> None:
         if source.parent == elsewhere:
@@ -162,7 +165,8 @@ def test_a_log_that_cannot_be_linked_needs_room_for_its_copy(directory: Path, mo
 
 
 def test_a_streams_group_is_named_until_it_is_deleted(directory: Path) -> None:
-    offsets, key = min(directory.glob("__consumer_offsets-*")), b"\0\x11\0\x09wordcount"
+    offsets = min(directory.glob("__consumer_offsets-*"))
+    key = b"\0\x11\0\x09wordcount"
     assert "stops" not in report(directory)
     append_records(offsets, [(key, b"\0\0")])
     assert re.search("stops .* wordcount.* group.protocol=classic", report(directory))
@@ -197,7 +201,8 @@ def test_the_dry_run_only_reads_beside_a_running_kafka(live: Path) -> None:
     def changes() -> dict[Path, int]:
         return {each: each.stat().st_ctime_ns for each in (live, *live.rglob("*"))}
 
-    before, output = changes(), report(live)
+    before = changes()
+    output = report(live)
     assert "not known  while Kafka runs: whether links work" in output
     assert "recovers" not in output
     assert changes() == before
@@ -206,7 +211,8 @@ def test_the_dry_run_only_reads_beside_a_running_kafka(live: Path) -> None:
 
 @pytest.mark.cluster
 def test_a_running_kafka_may_delete_a_segment_during_the_dry_run(live: Path, monkeypatch) -> None:
-    folder, examine = largest_log(live), logs.examine_segment
+    folder = largest_log(live)
+    examine = logs.examine_segment
     doomed = sorted(folder.glob("*.log"))[:-1]
 
     def examine_late(base: int, path: Path) -> logs.KafkaSegment:

@@ -24,7 +24,8 @@ EVERY_STEP = pytest.mark.parametrize("is_thorough", [False, pytest.param(True, m
 
 @pytest.fixture(scope="module")
 def attempt() -> Iterator[Attempt]:
-    words, root = [sys.executable, "-m", "tests.takeover.killing"], Path(__file__).parents[2]
+    words = [sys.executable, "-m", "tests.takeover.killing"]
+    root = Path(__file__).parents[2]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
     with subprocess.Popen(words, cwd=root, text=True, **pipes) as server:
 
@@ -60,10 +61,12 @@ def own_segments(directories: list[Path]) -> dict[Path, bytes]:
 @EVERY_STEP
 def test_a_takeover_is_killed_at_each_step(attempt: Attempt, is_thorough: bool, tmp_path: Path) -> None:
     directories = two_disks(tmp_path)
-    kafkas, names = digests(*directories), {each: {*each.iterdir()} for each in directories}
+    kafkas = digests(*directories)
+    names = {each: {*each.iterdir()} for each in directories}
     outcome, changes = attempt("run", directories)
     assert outcome == "done"
-    whole, renamed = own_segments(directories), set()
+    whole = own_segments(directories)
+    renamed = set()
     for step in steps_of(changes, is_thorough=is_thorough):
         for directory in directories:
             shutil.rmtree(directory / OWN_FOLDER)
@@ -100,7 +103,8 @@ def test_the_end_of_a_takeover_survives_a_kill(attempt: Attempt, verb: str, tmp_
         return directories
 
     directories = taken_over()
-    kafkas, whole = digests(*directories), own_segments(directories)
+    kafkas = digests(*directories)
+    whole = own_segments(directories)
     outcome, changes = attempt(verb, directories)
     assert outcome == "done"
     renames = [number for number, kind in enumerate(changes, 1) if kind.startswith("os.rename")]

@@ -27,7 +27,8 @@ def batches(*offsets: int) -> bytes:
 
 
 def linked(folder: Path, segments: dict[int, bytes], *, fills_gaps: bool = True, **offsets: int) -> Path:
-    kafkas, own = folder / "t-0", folder / "own-0"
+    kafkas = folder / "t-0"
+    own = folder / "own-0"
     kafkas.mkdir(exist_ok=True)
     for base, data in segments.items():
         (kafkas / f"{base:020}.log").write_bytes(data)
@@ -44,7 +45,8 @@ def opened(folder: Path, recovery_point: int, *, clean: bool) -> Log:
 
 
 def offsets_in(log: Log) -> list[int]:
-    found, offset = [], 0
+    found = []
+    offset = 0
     while offset < log.end_offset:
         for _, header in headers(log.read(offset, 1 << 20, up_to=log.end_offset).bytes()):
             found += [header.base_offset] * header.record_count

@@ -134,7 +134,8 @@ async def test_a_node_that_is_left_out_takes_over_later(tmp_path: Path) -> None:
 
 def test_dev_takes_over_only_on_request(tmp_path: Path) -> None:
     (directory,) = unpack(ONE_NODE, tmp_path)
-    kafkas, program = digests(directory), [sys.executable, "-m", "kraft"]
+    kafkas = digests(directory)
+    program = [sys.executable, "-m", "kraft"]
 
     def dev(*flags: str) -> subprocess.CompletedProcess[str]:
         words = ["dev", f"--data-dir={directory}", "--port=0", "--set=log.retention.ms=-1", *flags]

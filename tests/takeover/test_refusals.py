@@ -64,7 +64,8 @@ def pretend_zookeeper(directory: Path) -> None:
 
 
 def test_the_dry_run_tells_what_is_kept_and_changes_nothing(directory: Path) -> None:
-    before, view = {*directory.rglob("*")}, kafkas_view(ONE_NODE)
+    before = {*directory.rglob("*")}
+    view = kafkas_view(ONE_NODE)
     status, output = command("check", [directory])
     assert status == 0, output
     assert f"{view['cluster id']}, node 1" in output

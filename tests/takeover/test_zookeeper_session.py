@@ -23,7 +23,8 @@ def test_a_malformed_address_is_refused(connect):
 
 
 def test_a_closed_port_is_named_and_nothing_is_logged(caplog):
-    address, threads = f"127.0.0.1:{reserve_port()}", set(threading.enumerate())
+    address = f"127.0.0.1:{reserve_port()}"
+    threads = set(threading.enumerate())
 
     with pytest.raises(TakeoverError, match=f"the ZooKeeper at {address} does not respond"):
         read_zookeeper(address, timeout=0.2)

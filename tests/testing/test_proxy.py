@@ -178,7 +178,8 @@ def test_a_caller_is_told_by_its_process(arguments: list[str], name: str) -> Non
         try:
             accepted, address = listener.accept()
             with accepted:
-                ours, other = (address[1], port), (address[1], 1)
+                ours = (address[1], port)
+                other = (address[1], 1)
                 assert callers([ours, other], os.getpid()) == {ours: name, other: OUTSIDE}
         finally:
             child.kill()

@@ -26,7 +26,11 @@ TIMEOUT = 60.0
 class Loopback:
     """Starts servers and peers, and closes them after the test."""
 
-    secret, cluster, server_id, client_id, timeout = SECRET, CLUSTER, SERVER_ID, CLIENT_ID, TIMEOUT
+    secret = SECRET
+    cluster = CLUSTER
+    server_id = SERVER_ID
+    client_id = CLIENT_ID
+    timeout = TIMEOUT
 
     def __init__(self) -> None:
         self.bugs: list[BaseException] = []

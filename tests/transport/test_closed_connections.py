@@ -70,7 +70,8 @@ CALLERS = {
 def test_a_closed_connection_is_freed_at_once(
     loopback_class: Any, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, caller: str
 ) -> None:
-    sessions, wrap_bio = [], ssl.SSLContext.wrap_bio
+    sessions = []
+    wrap_bio = ssl.SSLContext.wrap_bio
 
     def counted(*arguments: Any, **options: Any) -> ssl.SSLObject:
         session = wrap_bio(*arguments, **options)

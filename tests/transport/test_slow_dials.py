@@ -36,7 +36,8 @@ async def test_a_peer_whose_every_answer_takes_longer_than_a_dead_link_is_reache
 
 
 async def test_only_a_peer_that_takes_connections_gets_more_time() -> None:
-    timeout, limits = DialTimeout(0.001), []
+    timeout = DialTimeout(0.001)
+    limits = []
     for takes_connections in [True] * 6 + [False, False, True]:
         with pytest.raises(TimeoutError):  # noqa: PT012 - the limit ends the block
             async with timeout.dialling():
@@ -51,7 +52,8 @@ async def test_a_caller_that_stops_waiting_is_not_said_to_refuse_the_certificate
     loopback: Any, watch: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(slow_handshakes, "SLOW_SECONDS", 0.0)
-    refused, hello = watch("peer.refused"), ssl.MemoryBIO()
+    refused = watch("peer.refused")
+    hello = ssl.MemoryBIO()
     _, port = await serve(loopback, security())
     with contextlib.suppress(ssl.SSLWantReadError):
         ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="node").do_handshake()

@@ -47,7 +47,8 @@ class Wire(asyncio.Transport):
             buffer = self._protocol.get_buffer(-1)
             size = min(step, len(buffer), len(data))
             assert size
-            buffer[:size], data = data[:size], data[size:]
+            buffer[:size] = data[:size]
+            data = data[size:]
             self._protocol.buffer_updated(size)
 
 
@@ -60,7 +61,8 @@ def framed(received: Callable[[Any], None], max_frame: int = 1 << 20) -> tuple[F
 
 @pytest.mark.parametrize("step", [3, 1000, BUFFER_SIZE - 1, 1 << 20])
 def test_messages_arrive_whole_however_the_bytes_are_cut(step: int) -> None:
-    sent, received = [(bytes(range(251)) * 200)[size % 7 :][:size] for size in SIZES], list[bytes]()
+    sent = [(bytes(range(251)) * 200)[size % 7 :][:size] for size in SIZES]
+    received = list[bytes]()
     frames, wire = framed(received.append)
     for message in sent:
         frames.post(message)
@@ -102,7 +104,8 @@ async def test_messages_keep_their_order_while_the_socket_is_full() -> None:
 
 
 async def test_what_exceeds_the_limit_closes_the_link() -> None:
-    wire, overflows = Wire(), list[str]()
+    wire = Wire()
+    overflows = list[str]()
     frames = FramedSocket(wire, 100, 10, lambda: overflows.append("now"))
     frames.pause_writing()
     assert frames.post(b"x" * 11)
@@ -173,7 +176,9 @@ class Sender:
 
 
 async def opened(loopback: Any, method: str = "sizes") -> tuple[Any, Sender, Any, asyncio.Queue[Any]]:
-    server, sender, got = loopback.server(), Sender(), asyncio.Queue[Any]()
+    server = loopback.server()
+    sender = Sender()
+    got = asyncio.Queue[Any]()
     server.handlers.handle_channel("sizes", sender.opened)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     channel = peer.open_channel(method, lambda data: got.put_nowait(len(data)), got.put_nowait)

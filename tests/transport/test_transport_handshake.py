@@ -39,7 +39,8 @@ def test_both_sides_learn_who_the_other_is() -> None:
 
 
 def test_a_client_without_the_secret_is_refused() -> None:
-    server, client = server_handshake(), ClientHandshake(CLIENT, b"x" * 32, 7)
+    server = server_handshake()
+    client = ClientHandshake(CLIENT, b"x" * 32, 7)
     _, proof = client.challenged(server.hello(client.hello(), 0.0)[0])
     with pytest.raises(AuthenticationError, match="node 3 of cluster 'cluster-1' does not hold"):
         server.prove(proof, 0.0)
@@ -78,7 +79,8 @@ def test_an_unexpected_server_is_named_on_both_sides(server: Identity, client: I
 
 
 def test_a_role_that_was_changed_on_the_way_breaks_the_proof() -> None:
-    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
+    server = server_handshake()
+    client = ClientHandshake(CLIENT, SECRET, 7)
     hello = cbor2.loads(client.hello())
     hello[3] = "controller"
     _, proof = client.challenged(server.hello(cbor2.dumps(hello), 0.0)[0])
@@ -87,7 +89,8 @@ def test_a_role_that_was_changed_on_the_way_breaks_the_proof() -> None:
 
 
 def test_a_proof_is_good_once_and_not_for_long() -> None:
-    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
+    server = server_handshake()
+    client = ClientHandshake(CLIENT, SECRET, 7)
     _, proof = client.challenged(server.hello(client.hello(), 0.0)[0])
     server.prove(proof, 5.0)
     with pytest.raises(AuthenticationError, match="used"):
@@ -128,7 +131,8 @@ def test_a_link_needs_the_signature_of_its_own_session() -> None:
 
 @given(st.binary(max_size=200))
 def test_hostile_handshakes_are_refused_and_nothing_else_happens(data: bytes) -> None:
-    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
+    server = server_handshake()
+    client = ClientHandshake(CLIENT, SECRET, 7)
     with pytest.raises(ProtocolError):
         server.hello(data, 0.0)
     with pytest.raises((ProtocolError, AuthenticationError)):

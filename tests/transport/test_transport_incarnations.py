@@ -14,7 +14,8 @@ from aiohttp import web
 from kraft.server.transport import CallResult, PeerOptions, PeerUnavailable
 from kraft.server.transport.handshake import HELLO_PATH, ClientHandshake, Identity
 
-ORIGINAL, COPY = "0a" * 16, "0b" * 16
+ORIGINAL = "0a" * 16
+COPY = "0b" * 16
 
 
 async def serving(loopback: Any, incarnation: str) -> tuple[Any, int]:
@@ -31,7 +32,8 @@ async def test_an_address_that_changes_while_the_old_one_is_dialled_is_followed(
     """The metadata of a restored copy name the original's brokers first, and its own a moment later."""
     _, old = await serving(loopback, ORIGINAL)
     _, new = await serving(loopback, COPY)
-    asked, up = asyncio.Event(), asyncio.Event()
+    asked = asyncio.Event()
+    up = asyncio.Event()
     on_hello: Callable[[], Any] = asked.set
 
     async def hello(request: web.Request) -> web.Response:
@@ -82,7 +84,8 @@ async def test_another_process_than_the_one_looked_for_is_left_alone(
     loopback: Any, watch: Callable[[str], Any]
 ) -> None:
     server, port = await serving(loopback, ORIGINAL)
-    down, up = watch("peer.down"), asyncio.Event()
+    down = watch("peer.down")
+    up = asyncio.Event()
     peer = loopback.peer(port, PeerOptions(incarnation=COPY), on_up=up.set)
     peer.incarnation = COPY
     peer.start()

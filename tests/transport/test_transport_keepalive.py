@@ -63,7 +63,8 @@ async def slow_wire(port: int) -> AsyncIterator[int]:
 async def test_a_link_lives_while_the_bytes_of_a_large_reply_move(loopback: Any, style: str) -> None:
     whole = PAYLOAD * 2 if style == "whole" else PIECE
     limits = Limits(dead_after=DEAD_AFTER, whole=whole, part=PIECE)
-    server, down = loopback.server(limits=limits), asyncio.Event()
+    server = loopback.server(limits=limits)
+    down = asyncio.Event()
     server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(PAYLOAD)]))
     server.handlers.handle("echo", lambda link, value: CallResult(value))
     async with slow_wire(await server.start("127.0.0.1", 0)) as port:
@@ -82,11 +83,13 @@ def without_stalls() -> Iterator[None]:
     """The clock of the loop leaves out stalls of this process, in which the relay cannot move either."""
     loop = asyncio.get_running_loop()
     real_time = loop.time
-    now = read_at = real_time()
+    now = real_time()
+    read_at = now
 
     def time() -> float:
         nonlocal now, read_at
-        before, read_at = read_at, real_time()
+        before = read_at
+        read_at = real_time()
         now += min(read_at - before, 2 * PAUSE)
         return now
 
@@ -109,7 +112,8 @@ async def test_a_reply_may_take_longer_than_the_timeout_while_it_moves(loopback:
 
 async def test_an_idle_link_stays(loopback: Any) -> None:
     limits = Limits(dead_after=0.2)
-    server, down = loopback.server(limits=limits), asyncio.Event()
+    server = loopback.server(limits=limits)
+    down = asyncio.Event()
     peer = await loopback.connect(
         await server.start("127.0.0.1", 0),
         PeerOptions(limits=limits, incarnation="0c" * 16),

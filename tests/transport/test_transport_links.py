@@ -27,7 +27,8 @@ async def test_a_call_is_answered(loopback: Any) -> None:
 
 
 async def test_calls_overtake_each_other(loopback: Any) -> None:
-    server, waiting = loopback.server(), dict[str, asyncio.Future[CallResult]]()
+    server = loopback.server()
+    waiting = dict[str, asyncio.Future[CallResult]]()
     both = asyncio.Event()
 
     def later(link: Link, name: str) -> asyncio.Future[CallResult]:
@@ -49,7 +50,8 @@ async def test_calls_overtake_each_other(loopback: Any) -> None:
 
 
 async def test_notifications_and_calls_arrive_in_the_order_they_were_sent(loopback: Any) -> None:
-    server, seen = loopback.server(), list[int]()
+    server = loopback.server()
+    seen = list[int]()
     server.handlers.handle_notify("note", lambda link, value: seen.append(value))
     server.handlers.handle("seen", lambda link, value: CallResult(list(seen)))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
@@ -156,7 +158,8 @@ async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) ->
 
 
 async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any) -> None:
-    server, replies = loopback.server(), list[asyncio.Future[CallResult]]()
+    server = loopback.server()
+    replies = list[asyncio.Future[CallResult]]()
 
     def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
         replies.append(asyncio.get_running_loop().create_future())
@@ -185,7 +188,9 @@ async def test_a_stall_of_the_caller_is_no_timeout(loopback: Any, monkeypatch: p
 
 
 async def test_giving_a_call_up_cancels_its_handler(loopback: Any) -> None:
-    server, began, cancelled = loopback.server(), asyncio.Event(), asyncio.Event()
+    server = loopback.server()
+    began = asyncio.Event()
+    cancelled = asyncio.Event()
 
     async def forever(link: Link, value: Any) -> CallResult:
         began.set()
@@ -234,7 +239,8 @@ async def test_a_stream_ends_with_the_error_of_its_handler(loopback: Any) -> Non
 
 
 async def test_leaving_a_stream_early_ends_its_handler(loopback: Any) -> None:
-    server, ended = loopback.server(), asyncio.Event()
+    server = loopback.server()
+    ended = asyncio.Event()
 
     async def forever(link: Link, value: Any) -> AsyncIterator[CallResult]:
         try:
@@ -252,7 +258,9 @@ async def test_leaving_a_stream_early_ends_its_handler(loopback: Any) -> None:
 
 
 async def test_a_lagging_consumer_bounds_its_stream_and_delays_nobody(loopback: Any) -> None:
-    window, size, made = 100_000, 10_000, [0]
+    window = 100_000
+    size = 10_000
+    made = [0]
 
     async def flood(link: Link, value: Any) -> AsyncIterator[CallResult]:
         while True:
@@ -275,7 +283,8 @@ async def test_a_lagging_consumer_bounds_its_stream_and_delays_nobody(loopback: 
 
 
 async def test_a_stream_that_never_waits_lets_others_have_their_turn(loopback: Any) -> None:
-    made, seen = [0], list[int]()
+    made = [0]
+    seen = list[int]()
 
     async def flood(link: Link, value: Any) -> AsyncIterator[CallResult]:
         while True:
@@ -299,7 +308,8 @@ async def test_a_stream_that_never_waits_lets_others_have_their_turn(loopback: A
 
 async def test_more_calls_than_a_link_may_have_close_it(loopback: Any) -> None:
     limits = Limits(calls_per_link=8)
-    server, forever = loopback.server(limits=limits), list[asyncio.Future[CallResult]]()
+    server = loopback.server(limits=limits)
+    forever = list[asyncio.Future[CallResult]]()
 
     def wait(link: Link, value: Any) -> asyncio.Future[CallResult]:
         forever.append(asyncio.get_running_loop().create_future())

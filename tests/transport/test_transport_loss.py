@@ -65,7 +65,8 @@ def recorded(loopback: Any, port: int) -> tuple[Any, asyncio.Queue[str]]:
 
 async def linked_process(loopback: Any, limits: Limits) -> tuple[asyncio.subprocess.Process, Any, Link]:
     """A client in a process of its own, the server it is linked to, and the link."""
-    server, linked = loopback.server(limits=limits), asyncio.Event()
+    server = loopback.server(limits=limits)
+    linked = asyncio.Event()
     server.handlers.handle_notify("up", lambda link, value: linked.set())
     port = await server.start("127.0.0.1", 0)
     process = await loopback.process(CLIENT, port, loopback.secret.hex())
@@ -108,7 +109,8 @@ async def test_a_new_address_is_dialled_without_waiting_out_the_backoff(
     loopback: Any, watch: Callable[[str], Any]
 ) -> None:
     _, port = await echo_server(loopback)
-    down, up = watch("peer.down"), asyncio.Event()
+    down = watch("peer.down")
+    up = asyncio.Event()
     peer = loopback.peer(1, PeerOptions(backoff_min=3600, backoff_max=3600), on_up=up.set)
     peer.start()
     await down.first()
@@ -119,7 +121,9 @@ async def test_a_new_address_is_dialled_without_waiting_out_the_backoff(
 async def test_reasons_that_take_turns_are_logged_once_each(
     loopback: Any, watch: Callable[[str], Any]
 ) -> None:
-    down, dials, enough = watch("peer.down"), itertools.count(), asyncio.Event()
+    down = watch("peer.down")
+    dials = itertools.count()
+    enough = asyncio.Event()
 
     async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         dial = next(dials)
@@ -146,7 +150,8 @@ async def test_an_address_that_is_none_is_a_peer_that_is_away(
     loopback: Any, watch: Callable[[str], Any], host: str
 ) -> None:
     _, port = await echo_server(loopback)
-    down, up = watch("peer.down"), asyncio.Event()
+    down = watch("peer.down")
+    up = asyncio.Event()
     peer = loopback.peer(1, address=(host, port), on_up=up.set)
     peer.start()
     assert f"{host}:{port}" in (await down.first())["reason"]
@@ -155,7 +160,8 @@ async def test_an_address_that_is_none_is_a_peer_that_is_away(
 
 
 async def test_losing_the_link_fails_what_is_under_way_before_on_down(loopback: Any) -> None:
-    server, began = loopback.server(), asyncio.Event()
+    server = loopback.server()
+    began = asyncio.Event()
 
     def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
         began.set()
@@ -251,7 +257,8 @@ async def test_a_closed_link_is_dialled_again_and_a_closed_peer_is_not(loopback:
 
 async def test_a_bug_in_a_callback_is_reported_and_the_link_stays(loopback: Any) -> None:
     _, port = await echo_server(loopback)
-    bugs, reported = list[BaseException](), asyncio.Event()
+    bugs = list[BaseException]()
+    reported = asyncio.Event()
 
     def bug() -> None:
         raise ZeroDivisionError
@@ -271,7 +278,8 @@ async def test_a_bug_while_dialling_is_reported_and_the_peer_dialled_again(
     loopback: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, port = await echo_server(loopback)
-    bugs, up = list[BaseException](), asyncio.Event()
+    bugs = list[BaseException]()
+    up = asyncio.Event()
 
     def report(error: BaseException) -> None:
         bugs.append(error)
@@ -314,7 +322,8 @@ async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
 ) -> None:
     """A busy process finds a link request whose connection has since closed."""
     server = loopback.server()
-    open_session, left = server._handshake.open, asyncio.Event()
+    open_session = server._handshake.open
+    left = asyncio.Event()
 
     def open_late(authorization: str, now: float) -> Any:
         session = open_session(authorization, now)

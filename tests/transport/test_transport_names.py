@@ -42,7 +42,8 @@ async def test_a_peer_whose_name_takes_longer_than_a_dial_is_reached(
     loopback: Any, slow_names: SlowNames
 ) -> None:
     port = await loopback.server().start("127.0.0.1", 0)
-    up, given_up = asyncio.Event(), 0
+    up = asyncio.Event()
+    given_up = 0
     peer = loopback.peer(port, PeerOptions(limits=Limits(dead_after=0.1)), on_up=up.set)
     peer.address = ("one.slow", port)
     dial = peer._dial

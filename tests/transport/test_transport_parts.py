@@ -21,7 +21,8 @@ class CountedFile:
     """A file of zeros that counts how often it is read; the last `missing` bytes were removed."""
 
     def __init__(self, size: int, missing: int = 0) -> None:
-        self.position, self.size = 0, size
+        self.position = 0
+        self.size = size
         self._end = size - missing
         self.reads = 0
 
@@ -60,7 +61,8 @@ async def test_a_large_request_and_its_reply_arrive_whole(loopback: Any) -> None
 
 async def test_a_peer_without_an_incarnation_gets_large_messages_whole(loopback: Any) -> None:
     """The controllers of a takeover have none."""
-    server, file = loopback.server(), CountedFile(17 << 20)
+    server = loopback.server()
+    file = CountedFile(17 << 20)
     server.handlers.handle("large", lambda link, value: CallResult(len(value), [file]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions())
     reply = await peer.call("large", bytes(17 << 20), timeout=loopback.timeout)
@@ -97,7 +99,8 @@ async def test_nothing_more_is_read_for_a_caller_that_gave_up(loopback: Any) -> 
 
 
 async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_as_it_is() -> None:
-    (outbox, _), failures = framed(pytest.fail), list[Exception]()
+    (outbox, _) = framed(pytest.fail)
+    failures = list[Exception]()
     outbox.pause_writing()
     sender = PartsSender(outbox, failures.append)
     outbox.post(b"a small one")
@@ -113,7 +116,8 @@ async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_a
 
 
 async def test_a_reply_that_cannot_be_completed_closes_its_link_alone(loopback: Any) -> None:
-    server, down = loopback.server(), asyncio.Event()
+    server = loopback.server()
+    down = asyncio.Event()
     server.handlers.handle("large", lambda link, value: CallResult(None, [CountedFile(2_000_000, missing=1)]))
     port = await server.start("127.0.0.1", 0)
     peer = await loopback.connect(port, on_down=down.set)
@@ -138,9 +142,12 @@ async def test_a_request_beyond_every_limit_is_refused_where_it_is_made(loopback
 
 
 def test_parts_have_the_size_that_was_asked_for_and_make_the_message() -> None:
-    head, payload = b"h" * 30, [b"a" * 100, CountedFile(50)]
-    parts, assembly = Parts(5, head, payload, SMALL), Reassembly(SMALL)
-    sizes, whole = [], None
+    head = b"h" * 30
+    payload = [b"a" * 100, CountedFile(50)]
+    parts = Parts(5, head, payload, SMALL)
+    assembly = Reassembly(SMALL)
+    sizes = []
+    whole = None
     while (data := parts.next()) is not None:
         assert whole is None
         message = decode(data, SMALL)

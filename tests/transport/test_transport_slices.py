@@ -50,7 +50,8 @@ def memory_file(directory: Path) -> Any:
 async def test_slices_of_files_and_memory_arrive_in_order(
     loopback: Any, tmp_path: Path, make: Callable[[Path], Any]
 ) -> None:
-    file, server = make(tmp_path), loopback.server()
+    file = make(tmp_path)
+    server = loopback.server()
     parts = [
         Slice(file, 100, 3_000_000),
         b"between",
@@ -92,7 +93,8 @@ async def test_a_reply_without_payload_is_a_reply(loopback: Any) -> None:
 
 
 async def test_a_call_fails_when_its_link_is_lost(loopback: Any) -> None:
-    server, began = loopback.server(), asyncio.Event()
+    server = loopback.server()
+    began = asyncio.Event()
 
     def never(link: Any, value: Any) -> asyncio.Future[CallResult]:
         began.set()
@@ -130,7 +132,8 @@ def interrupted(file: File, event: Callable[[], None]) -> Any:
 
 async def test_a_topic_deleted_during_the_reply_fails_the_call_at_once(loopback: Any, tmp_path: Path) -> None:
     """A small file.delete.delay.ms closes the file early. The other partitions wait for this call."""
-    file, server = real_file(tmp_path), loopback.server()
+    file = real_file(tmp_path)
+    server = loopback.server()
     deleted = interrupted(file, file.close)
     server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(deleted, 0, len(DATA))]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
@@ -142,7 +145,8 @@ async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
     loopback: Any, tmp_path: Path
 ) -> None:
     """The next connection gets the same descriptor number, which the loop then fails to watch."""
-    server, descriptors = loopback.server(), list[int]()
+    server = loopback.server()
+    descriptors = list[int]()
 
     @server.app.on_response_prepare.append
     async def note(request: Any, response: Any) -> None:
@@ -161,7 +165,9 @@ async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
 
 async def test_small_slices_share_a_pass_of_the_loop(loopback: Any, tmp_path: Path) -> None:
     """Each pass takes milliseconds on a busy leader, and producers wait for the whole reply."""
-    server, passes, used_in = loopback.server(), 0, set[int]()
+    server = loopback.server()
+    passes = 0
+    used_in = set[int]()
     file: Any = WatchedFile(real_file(tmp_path), lambda: used_in.add(passes))
     slices = [Slice(file, start, 6000) for start in range(0, 1_200_000, 6000)]
     server.handlers.handle("fetch", lambda link, value: CallResult(None, slices))

@@ -160,7 +160,8 @@ def test_calls_and_slices_of_files_cross_the_network_encrypted(
 async def test_a_wrong_peer_gets_one_line_on_both_sides(
     loopback: Any, watch: Any, server_has: Any, client_has: Any, client_says: str, server_says: str
 ) -> None:
-    down, refused = watch("peer.down"), watch("peer.refused")
+    down = watch("peer.down")
+    refused = watch("peer.refused")
     server, port = await serve(loopback, security(*server_has) if server_has else SECRET_ONLY)
     waits = CountedWaits()
     options = dialling(security(*client_has) if client_has else SECRET_ONLY)
@@ -244,7 +245,8 @@ async def test_an_open_link_makes_its_bulk_calls_with_the_reloaded_stores(
     (tmp_path / "key.pem").write_text(OWN.pem)
     (tmp_path / "ca.pem").write_text(AUTHORITY.certificate_pem)
     keys = {key: str(path) for key, path in files.items()} | MUTUAL
-    (of_server, server_tls), (of_client, client_tls) = node_tls(keys), node_tls(keys)
+    (of_server, server_tls) = node_tls(keys)
+    (of_client, client_tls) = node_tls(keys)
     server, port = await serve(loopback, of_server)
     peer = await loopback.connect(port, dialling(of_client))
     (link,) = server.links
@@ -281,7 +283,9 @@ async def test_unfinished_handshakes_are_bounded_in_number_and_time(loopback: An
 
 
 async def test_the_previous_secret_joins_old_and_new_nodes_and_no_others(loopback: Any, watch: Any) -> None:
-    old, new, down = loopback.secret, b"the new secret of the cluster", watch("peer.down")
+    old = loopback.secret
+    new = b"the new secret of the cluster"
+    down = watch("peer.down")
     changing = LinkSecurity(previous_secret=lambda: old)
     _, of_old = await serve(loopback, SECRET_ONLY)
     _, of_changing = await serve(loopback, changing, secret=new)

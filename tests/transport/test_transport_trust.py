@@ -49,7 +49,8 @@ async def refused(loopback: Any, watch: Callable[[str], Any], port: int, **chang
 
 
 async def test_a_peer_with_another_secret_is_turned_away(loopback: Any, watch: Callable[[str], Any]) -> None:
-    server, noted = loopback.server(), watch("peer.refused")
+    server = loopback.server()
+    noted = watch("peer.refused")
     port = await server.start("127.0.0.1", 0)
     peer, _ = await refused(loopback, watch, port, secret=OTHER_SECRET)
     assert isinstance(peer.last_error, AuthenticationError)
@@ -61,7 +62,8 @@ async def test_a_peer_with_another_secret_is_turned_away(loopback: Any, watch: C
 
 
 async def test_repeated_failures_are_logged_once(loopback: Any, watch: Callable[[str], Any]) -> None:
-    server, noted = loopback.server(), watch("peer.refused")
+    server = loopback.server()
+    noted = watch("peer.refused")
     port = await server.start("127.0.0.1", 0)
     for _ in range(5):
         async with aiohttp.ClientSession() as http:
@@ -71,7 +73,8 @@ async def test_repeated_failures_are_logged_once(loopback: Any, watch: Callable[
 
 
 def test_refusals_are_logged_again_in_each_minute(watch: Callable[[str], Any]) -> None:
-    noted, clock = watch("peer.refused"), ShiftedClock()
+    noted = watch("peer.refused")
+    clock = ShiftedClock()
     failures = AuthenticationFailures(Events("transport"), clock.monotonic)
     for number in range(2000):
         failures.add(f"reason {number}", "192.0.2.1")
@@ -154,7 +157,8 @@ async def test_a_server_with_another_secret_is_left_alone(loopback: Any, watch: 
 async def test_a_server_that_is_not_the_one_expected_is_named(
     loopback: Any, watch: Callable[[str], Any], changed: dict[str, Any]
 ) -> None:
-    server, noted = loopback.server(**changed), watch("peer.refused")
+    server = loopback.server(**changed)
+    noted = watch("peer.refused")
     port = await server.start("127.0.0.1", 0)
     found = Identity(changed.get("node_id", 7), changed.get("cluster_id", "cluster-1"))
     peer, event = await refused(loopback, watch, port)
@@ -231,7 +235,8 @@ async def test_any_other_version_is_linked(
 async def test_a_client_that_states_an_old_level_is_turned_away(
     loopback: Any, watch: Callable[[str], Any]
 ) -> None:
-    server, noted = loopback.server(), watch("peer.refused")
+    server = loopback.server()
+    noted = watch("peer.refused")
     await refused(loopback, watch, await server.start("127.0.0.1", 0), options=PeerOptions(role="broker,v15"))
     assert noted.all[0]["reason"].startswith("node 3 runs a release before 0.20.0. A rolling upgrade needs")
     assert server.links == ()
@@ -271,8 +276,10 @@ async def test_a_body_that_does_not_arrive_is_not_waited_for(loopback: Any) -> N
 
 
 async def test_a_message_beyond_the_servers_limit_closes_the_link_unread(loopback: Any) -> None:
-    small, down = Limits(max_header=10_000, max_payload=10_000), asyncio.Event()
-    server, seen = loopback.server(limits=small), list[int]()
+    small = Limits(max_header=10_000, max_payload=10_000)
+    down = asyncio.Event()
+    server = loopback.server(limits=small)
+    seen = list[int]()
     server.handlers.handle_notify("note", lambda link, value: seen.append(len(value)))
     port = await server.start("127.0.0.1", 0)
     peer = await loopback.connect(port, on_down=down.set)
@@ -283,7 +290,8 @@ async def test_a_message_beyond_the_servers_limit_closes_the_link_unread(loopbac
 
 
 async def test_a_reply_beyond_the_clients_limit_closes_the_link(loopback: Any) -> None:
-    server, down = loopback.server(), asyncio.Event()
+    server = loopback.server()
+    down = asyncio.Event()
     server.handlers.handle("big", lambda link, value: CallResult(None, [b"x" * 11_000]))
     small = PeerOptions(limits=Limits(max_header=10_000, max_payload=10_000))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), small, on_down=down.set)

@@ -17,7 +17,8 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.linux
 
-RIGHT, STRANGER = "0a" * 16, "0b" * 16
+RIGHT = "0a" * 16
+STRANGER = "0b" * 16
 NAME = "voter.invalid"
 
 
@@ -45,12 +46,15 @@ class Voter:
 async def test_any_sign_of_a_wrong_peer_ends_the_link(
     loopback: Any, monkeypatch: pytest.MonkeyPatch, sign: str
 ) -> None:
-    hosts, look_up = {NAME: "127.0.0.2"}, socket.getaddrinfo
+    hosts = {NAME: "127.0.0.2"}
+    look_up = socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda host, *rest: look_up(hosts.get(host, host), *rest))
     monkeypatch.setattr(name_lookups, "_LOOKUPS", {})
     assert client.DISTRUSTED_FOR >= name_lookups.CACHE_SECONDS
-    own, other = loopback.client_id, loopback.server_id
-    ours, stranger = Voter("ours"), Voter("theirs")
+    own = loopback.client_id
+    other = loopback.server_id
+    ours = Voter("ours")
+    stranger = Voter("theirs")
     servers = [loopback.server(incarnation=each) for each in (RIGHT, STRANGER)]
     own_server = loopback.server(node_id=own)
     stranger.links.register(servers[1].handlers)

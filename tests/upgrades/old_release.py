@@ -20,7 +20,8 @@ def unpacked_wheel(folder: Path, version: str) -> Path:
     found = subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True, check=False)
     if found.returncode:
         pytest.skip(f"this checkout does not have the commit {commit}; clone the whole history")
-    source, site = folder / "source", folder / "site"
+    source = folder / "source"
+    site = folder / "site"
     subprocess.run(["git", "archive", "-0", "-o", folder / "source.zip", commit], cwd=ROOT, check=True)
     _unzip(folder / "source.zip", source)
     build = [

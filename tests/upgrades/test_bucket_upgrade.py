@@ -30,7 +30,8 @@ async def test_a_cluster_upgrades_with_its_bucket(version, tmp_path, monkeypatch
     isolate(monkeypatch, tmp_path)
     for name in ("release", "nodes", "bucket"):
         (tmp_path / name).mkdir()
-    site, url = unpacked_wheel(tmp_path / "release", version), (tmp_path / "bucket").as_uri()
+    site = unpacked_wheel(tmp_path / "release", version)
+    url = (tmp_path / "bucket").as_uri()
     settings = SETTINGS | {STORE_URL: url, BACKUP_INTERVAL: "500"}
     values = {}
     async with (
@@ -38,10 +39,12 @@ async def test_a_cluster_upgrades_with_its_bucket(version, tmp_path, monkeypatch
         old_twin(new, site) as old,
         ClusterClient(new.plan.bootstrap, PATIENT) as client,
     ):
-        mixed, cluster = MixedCluster(old, new, client), BucketCluster(Side(new, client), tmp_path / "bucket")
+        mixed = MixedCluster(old, new, client)
+        cluster = BucketCluster(Side(new, client), tmp_path / "bucket")
 
         async def write_and_back_up():
-            value = values[len(values)] = b"record %d" % len(values)
+            value = b"record %d" % len(values)
+            values[len(values)] = value
             for topic in TOPICS:
                 assert not (await cluster.append(topic, value)).error_code
             return await cluster.back_up()

@@ -34,7 +34,8 @@ class MixedCluster:
     """Three controllers and three brokers, each run by the `old` or the `new` release."""
 
     def __init__(self, old: LocalCluster, new: LocalCluster, client: ClusterClient) -> None:
-        self.old, self.new = old, new
+        self.old = old
+        self.new = new
         self.observed = ObservedCluster(new, client)
 
     async def start(self, release: LocalCluster, *node_ids: int) -> None:
@@ -156,14 +157,16 @@ async def refusal_of(release: LocalCluster, node_id: int) -> str:
 
 @pytest.mark.parametrize("old_site", [OLDEST, "0.4.0", "0.5.0", "0.6.0", "0.19.1"], indirect=True)
 async def test_an_older_cluster_stops_once_for_an_upgrade_or_a_rollback(mixed: MixedCluster) -> None:
-    old, new = mixed.old, mixed.new
+    old = mixed.old
+    new = mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
     topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
     level = await mixed.level()
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
-        inputs, done = client.topic(topics[1], value=int), []
+        inputs = client.topic(topics[1], value=int)
+        done = []
 
         async def finish_tasks() -> None:
             async with inputs.queue("tasks") as queue:
@@ -208,14 +211,13 @@ async def test_an_older_cluster_stops_once_for_an_upgrade_or_a_rollback(mixed: M
 async def test_a_node_among_older_nodes_names_the_remedy_and_can_go_back(
     mixed: MixedCluster, stated: str
 ) -> None:
-    old, remedy = mixed.old, f". A rolling upgrade needs {OLDEST_RELEASE} or later. Stop all nodes"
+    old = mixed.old
+    remedy = f". A rolling upgrade needs {OLDEST_RELEASE} or later. Stop all nodes"
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
     load = Load(mixed.observed, await mixed.observed.create_topic(PARTITIONS), PARTITIONS)
-    dialled, refused = (
-        f"node 102 {stated}{remedy}",
-        f"node 102 runs a release before {OLDEST_RELEASE}{remedy}",
-    )
+    dialled = f"node 102 {stated}{remedy}"
+    refused = f"node 102 runs a release before {OLDEST_RELEASE}{remedy}"
     for node_id, lines in ((1, [dialled]), (101, [dialled, refused])):
         await mixed.stop(node_id)
         process = mixed.new.processes[node_id]
@@ -236,7 +238,8 @@ async def test_a_node_among_older_nodes_names_the_remedy_and_can_go_back(
 async def test_the_latest_release_rolls_forth_and_back_at_an_old_level(
     mixed: MixedCluster, founder: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    old, new = mixed.old, mixed.new
+    old = mixed.old
+    new = mixed.new
     async with old_twin(new, unpacked_wheel(tmp_path_factory.mktemp("founder"), founder)) as first:
         await mixed.start(first, *first.processes)
         await mixed.until_whole()
@@ -291,13 +294,15 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
 
 async def test_the_latest_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
     level = RELEASES[LATEST].format
-    old, new = mixed.old, mixed.new
+    old = mixed.old
+    new = mixed.new
     await mixed.start(old, *old.processes)
     await mixed.until_whole()
     topics = [await mixed.observed.create_topic(count) for count in (PARTITIONS, 1, 1)]
     async with kraft.connect(new.plan.bootstrap) as client:
         work = Work(mixed, client, topics)
-        inputs, done = client.topic(topics[1], value=int), []
+        inputs = client.topic(topics[1], value=int)
+        done = []
 
         async def replace_and_finish_tasks(release: LocalCluster, *node_ids: int) -> None:
             await work.replace(release, *node_ids)

@@ -25,7 +25,9 @@ from coordinator.share_state.commands import (
 )
 from kafkawire.errors import ErrorCode
 
-SHARD, NAME, STATE = 7, b"n", PackedState(1, 2, 3, -1, b"b")
+SHARD = 7
+NAME = b"n"
+STATE = PackedState(1, 2, 3, -1, b"b")
 
 
 @pytest.mark.parametrize(

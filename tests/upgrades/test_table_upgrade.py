@@ -33,7 +33,9 @@ async def test_rows_that_only_the_tables_have_survive_an_upgrade_a_rollback_and_
     isolate(monkeypatch, tmp_path)
     for name in ("release", "nodes", "bucket"):
         (tmp_path / name).mkdir()
-    site, keys, warnings = unpacked_wheel(tmp_path / "release", "0.12.0"), [], set()
+    site = unpacked_wheel(tmp_path / "release", "0.12.0")
+    keys = []
+    warnings = set()
     settings = SETTINGS | {"object.storage.url": (tmp_path / "bucket").as_uri(), "backup.interval.ms": "500"}
     async with (
         forked_cluster(plan_cluster(1, 1, tmp_path / "nodes"), settings) as new,

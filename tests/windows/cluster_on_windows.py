@@ -55,7 +55,8 @@ class DevCluster(NamedTuple):
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
     """The README's cluster, which the commands then use. No node may outlive the kill of its parent."""
-    data, screen = tmp_path_factory.mktemp("data"), tmp_path_factory.mktemp("screen") / "output"
+    data = tmp_path_factory.mktemp("data")
+    screen = tmp_path_factory.mktemp("screen") / "output"
     command = readme_commands("kraft-node dev --brokers")[0]
     command += ["--port", "0", "--registry-port", "0", "--data-dir", str(data)]
     command += [f"--set={setting}" for setting in QUICK]
@@ -82,7 +83,8 @@ def test_a_cluster_of_several_machines_mirrors_a_topic(dev: DevCluster, tmp_path
     with kraft.sync.connect(dev.bootstrap) as client:
         client.topic("moving").create(partitions=1)
         client.topic("moving").send(b"tea")
-    token, ports = tmp_path / "node-0/join-token", []
+    token = tmp_path / "node-0/join-token"
+    ports = []
     with contextlib.ExitStack() as nodes:
         for number, flags in enumerate([["--init"], ["--join", str(token)], ["--join", str(token)]]):
             ports.append(reserve_pair(1))

@@ -92,7 +92,8 @@ def _problems(
         if is_cleaned:
             yield from wrong_keys(stored_records(found), stored_records(expected))
         else:
-            extra, missing = _offsets(set(found) - set(expected)), _offsets(set(expected) - set(found))
+            extra = _offsets(set(found) - set(expected))
+            missing = _offsets(set(expected) - set(found))
             yield f"wrongly shows the batches at {extra}, and hides those at {missing}"
 
 
@@ -109,7 +110,8 @@ def is_erased_copy(batch: bytes, original: bytes, start: int) -> bool:
         "producer_epoch",
         "base_sequence",
     )
-    left, written = list(records(batch, 0)), list(records(original, 0))
+    left = list(records(batch, 0))
+    written = list(records(original, 0))
     erased = len(written) - len(left)
     return (
         erased > 0
@@ -125,7 +127,8 @@ def wrong_keys(found: list[StoredRecord], expected: list[StoredRecord]) -> Itera
     for record in found:
         if record not in committed:
             yield f"shows {record}, which is not committed"
-    final, right = _final(found), _final(expected)
+    final = _final(found)
+    right = _final(expected)
     for key in {**final, **right}:
         if final.get(key) != right.get(key):
             yield f"ends with {final.get(key)}, and the committed history with {right.get(key)}"
@@ -169,7 +172,8 @@ def visible_batches(written: list[bytes]) -> list[bytes]:
 
 def read_committed(replica: LocalReplica, start: int, end: int, size: int) -> Iterator[bytes]:
     """The data batches that a consumer keeps from fetches of `size` bytes. Raises KafkaError."""
-    log, offset = replica.log, start
+    log = replica.log
+    offset = start
     while offset < end and (found := log.read(offset, size, up_to=end)).size:
         aborted = log.aborted_transactions(offset, found.next_offset)
         yield from kept_by_consumer(found.bytes(), aborted)

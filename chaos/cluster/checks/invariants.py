@@ -137,9 +137,11 @@ class ReplicationInvariants:
     def _check_replica(
         self, partition: LocalReplica, shadow: Shadow | None, *, after_power_loss: bool
     ) -> None:
-        broker_id, key = partition.local_id, partition.key
+        broker_id = partition.local_id
+        key = partition.key
         if shadow is None or shadow.partition is not partition:
-            shadow = self._shadows[broker_id, key] = Shadow(partition, shadow)
+            shadow = Shadow(partition, shadow)
+            self._shadows[broker_id, key] = shadow
         truth = self._truth(key)
         shadow.readable = self._follow_log(broker_id, partition, shadow)
         if not shadow.readable:
@@ -164,7 +166,8 @@ class ReplicationInvariants:
 
     def _follow_log(self, broker_id: int, partition: LocalReplica, shadow: Shadow) -> bool:
         """Read the log's new batches; False if they are corrupt."""
-        key, log = partition.key, partition.log
+        key = partition.key
+        log = partition.log
         truth = self._truth(key)
         start = _pruned_to(partition, truth)
         is_emptied = start > 0 and log.start_offset == log.end_offset
@@ -215,7 +218,8 @@ class ReplicationInvariants:
         the batch that the replica had there before its restart: a leader commits such a batch too. It is also
         that batch if the replica diverges just there, and has not truncated its log yet.
         """
-        truth, count = self._truth(partition.key), len(shadow.batches)
+        truth = self._truth(partition.key)
+        count = len(shadow.batches)
         former = shadow.former[count : count + 1] if shadow.former[:count] == shadow.batches else []
         number = truth.holding(shadow.end)
         if number < len(truth.batches):
@@ -309,7 +313,8 @@ class ReplicationInvariants:
     def _truth(self, key: TopicIdPartition) -> Truth:
         truth = self._truths.get(key)
         if truth is None:
-            truth = self._truths[key] = Truth(key)
+            truth = Truth(key)
+            self._truths[key] = truth
         return truth
 
     # The end.

@@ -74,7 +74,8 @@ class Shadow:
 
     def differs(self, partition: LocalReplica) -> bool:
         """Whether the replica has changed since the last check."""
-        log, role = partition.log, partition.role
+        log = partition.log
+        role = partition.role
         return (
             log.end_offset != self.end
             or partition.high_watermark != self.high_watermark
@@ -133,7 +134,8 @@ class Truth:
         Compaction removes and shortens committed batches only, and keeps their offsets and epochs.
         """
         for batch in found:
-            number, last = self.holding(offset), self.holding(batch.base)
+            number = self.holding(offset)
+            last = self.holding(batch.base)
             yield from self.batches[number:last]
             original = self.batches[last] if last < len(self.batches) else batch
             is_remainder = (original.next_offset, original.epoch) == (batch.next_offset, batch.epoch)
@@ -147,7 +149,8 @@ def peek(log: Log, offset: int, end: int, contents: dict[KnownBatch, bytes]) -> 
     Adds the bytes of new batches to `contents`.
     """
     segments = log.integrity._content.segments
-    damage, suspects = [each.damage[:] for each in segments.all], dict(segments.files.suspects)
+    damage = [each.damage[:] for each in segments.all]
+    suspects = dict(segments.files.suspects)
     state = dict(vars(log.integrity))
     try:
         part = log.read(offset, 1 << 20, up_to=end)

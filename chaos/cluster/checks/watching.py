@@ -102,7 +102,8 @@ class Watch:
                 setattr(LocalReplica, name, method)
 
     def _check_changed(self) -> None:
-        changed, self._changed = self._changed, {}
+        changed = self._changed
+        self._changed = {}
         for partition in changed:
             after_power_loss = self._started_after_power_loss(partition)
             if after_power_loss is not None:

@@ -37,7 +37,8 @@ REQUEST_TIMEOUT = 1.5
 LEAVE_CHANCE = 0.02
 """Probability that a member leaves after a heartbeat, explicitly or silently."""
 
-JOINING, LEAVING = 0, -1
+JOINING = 0
+LEAVING = -1
 AssignedPartition = tuple[UUID, int]
 
 
@@ -84,10 +85,13 @@ class ConsumerProtocolMember(SimulatedClient):
         self._release(self._owned)
         self._lives += 1
         self._member_id = f"{self.name}-{self._lives}"
-        self._epoch, self._owned, self._last_heartbeat = JOINING, frozenset(), None
+        self._epoch = JOINING
+        self._owned = frozenset()
+        self._last_heartbeat = None
 
     async def _heartbeat(self, coordinator: Coordinator) -> None:
-        sent_at, request = self.now, self._request()
+        sent_at = self.now
+        request = self._request()
         self._may_lack_assignment = True
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT):

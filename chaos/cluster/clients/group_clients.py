@@ -120,7 +120,8 @@ class SimulatedMember(GroupClient):
                 await self.fetch_offsets(consumer, consumer.assignment)
 
     async def _commit(self, consumer: GroupConsumer) -> None:
-        offsets, began = consumer.positions, self.now
+        offsets = consumer.positions
+        began = self.now
         outcome = Outcome.UNKNOWN
         try:
             await consumer.commit(offsets)

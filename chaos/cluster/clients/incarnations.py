@@ -115,7 +115,8 @@ class _AliasConnection(Connection):
             translated.set_exception(failure)
             translated.exception()  # suppress asyncio's warning if the caller has stopped waiting
             return
-        response, alias = sent.result(), self._incarnation.alias
+        response = sent.result()
+        alias = self._incarnation.alias
         if key in BY_ID:
             response = response._replace(results=[each._replace(topic=alias) for each in response.results])
         else:

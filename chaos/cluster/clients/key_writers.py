@@ -67,7 +67,8 @@ class KeyWriter(SimulatedClient):
         )
 
     async def _transact(self, producer: TransactionalProducer) -> None:
-        number = self._transactions = self._transactions + 1
+        number = self._transactions + 1
+        self._transactions = number
         writes = {
             b"%d" % key: None if self.rng.random() < TOMBSTONES else b"transaction %d" % number
             for key in self.rng.sample(range(number, number + WINDOW), self.rng.randint(1, 3))

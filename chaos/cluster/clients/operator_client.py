@@ -25,7 +25,8 @@ ALL_BROKERS: ConfigTarget = (4, "")
 TOPIC_RESOURCE = 2
 TIMEOUT_MS = 2000
 RETRY_AFTER = 0.3
-_SET, _DELETE = 0, 1
+_SET = 0
+_DELETE = 1
 
 
 class OperatorClient(SimulatedClient):

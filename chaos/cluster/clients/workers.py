@@ -78,7 +78,8 @@ class TaskWriter(SimulatedClient):
     """Sends tasks in transactions that commit or abort."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        queue, options = queue_of(self.context), TransactionOptions(timeout=5.0, step_timeout=8.0)
+        queue = queue_of(self.context)
+        options = TransactionOptions(timeout=5.0, step_timeout=8.0)
         while not self.stopping.is_set():
             try:
                 async with TransactionalProducer(
@@ -93,7 +94,8 @@ class TaskWriter(SimulatedClient):
 
     async def _transact(self, producer: TransactionalProducer, queue: Queue) -> None:
         recorder = self.context.recorder
-        number, partition = recorder.new_transaction(), self.rng.randrange(queue.partitions)
+        number = recorder.new_transaction()
+        partition = self.rng.randrange(queue.partitions)
         producer.begin()
         for _ in range(self.rng.choice((1, 6, 20))):
             record = recorder.new_record()

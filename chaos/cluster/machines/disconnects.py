@@ -58,7 +58,8 @@ def disconnect_node(
         case Disconnect.PEERS | Disconnect.BROKERS | Disconnect.CONTROLLERS:
             directions = outgoing + incoming
         case Disconnect.EVERYBODY:
-            directions, ports = outgoing + incoming, [KAFKA_PORT]
+            directions = outgoing + incoming
+            ports = [KAFKA_PORT]
         case _:
             assert_never(disconnect)
     for direction in directions:

@@ -28,7 +28,9 @@ class FailingStorage(PowerLossStorage):
 
     def fail(self, directory: str, *, after: int = 0, is_listable: bool = False) -> None:
         """Let `directory` fail after that many changes. A listable directory has turned read-only."""
-        self.failing, self._changes_left, self._is_listable = directory, after, is_listable
+        self.failing = directory
+        self._changes_left = after
+        self._is_listable = is_listable
 
     def mend(self) -> None:
         """End the failure."""
@@ -74,7 +76,8 @@ class FailingStorage(PowerLossStorage):
 
     def rename(self, old: str, new: str) -> None:
         self._check(old)
-        failing, self.failing = self.failing, None  # the rename of a directory is one change
+        failing = self.failing
+        self.failing = None  # the rename of a directory is one change
         try:
             super().rename(old, new)
         finally:

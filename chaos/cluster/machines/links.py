@@ -113,10 +113,8 @@ class SimulatedServer:
         task.add_done_callback(self._serving.discard)
 
     async def _serve(self, connection: UpgradedConnection, session: PeerSession) -> None:
-        link, max_frame = (
-            Link(session, connection.abort),
-            DEFAULT_LIMITS.frame_for(session.client.incarnation),
-        )
+        link = Link(session, connection.abort)
+        max_frame = DEFAULT_LIMITS.frame_for(session.client.incarnation)
         frames = FramedSocket(connection.latest, max_frame, DEFAULT_LIMITS.outgoing_bytes, connection.abort)
         try:
             self._on_link(link)

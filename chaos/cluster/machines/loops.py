@@ -122,7 +122,8 @@ class Simulator:
         context: Context | None,
     ) -> Call:
         """Call back on `loop` at `when`, or now if that has passed."""
-        self._order = order = self._order + 1
+        order = self._order + 1
+        self._order = order
         when = max(when, self.now)
         call = Call(loop, callback, args, context, when)
         heappush(self._timers, (when, order, call))
@@ -140,7 +141,10 @@ class Simulator:
 
         Returns whether `done` ended the run. Exceptions raised outside tasks propagate.
         """
-        ready, timers, checks, alive = self.ready, self._timers, self.checks, Life.RUNNING
+        ready = self.ready
+        timers = self._timers
+        checks = self.checks
+        alive = Life.RUNNING
         running: ProcessLoop | None = None
         try:
             while True:
@@ -172,7 +176,8 @@ class Simulator:
                         raise DeadlockError("every process waits, and no timer is set")
                     self.now = max(self.now, until)
                     return False
-                now = self.now = timers[0][0]
+                now = timers[0][0]
+                self.now = now
                 while timers and timers[0][0] <= now:
                     call = heappop(timers)[2]
                     if not call.cancelled_:
@@ -287,7 +292,8 @@ class ProcessLoop:
     def create_future(self) -> asyncio.Future[Any]:
         simulator = self.simulator
         future = _NumberedFuture(loop=self._self)
-        future.number = simulator.futures_created = simulator.futures_created + 1
+        future.number = simulator.futures_created + 1
+        simulator.futures_created = future.number
         return future
 
     def create_task(
@@ -295,7 +301,8 @@ class ProcessLoop:
     ) -> asyncio.Task[Any]:
         task = _NumberedTask.__new__(_NumberedTask)
         # Set the number first: initialising a task adds it to asyncio's set of all tasks.
-        task.number = self.simulator.futures_created = self.simulator.futures_created + 1
+        task.number = self.simulator.futures_created + 1
+        self.simulator.futures_created = task.number
         task.__init__(coro, loop=self._self, name=name or "", context=context)  # type: ignore[misc]
         if len(self._tasks) >= self._tasks_limit:
             self._tasks = [each for each in self._tasks if not each.done()]

@@ -84,7 +84,8 @@ class LateBroker(BrokerServer):
     def catch_up(self) -> None:
         """Deliver all withheld metadata at once."""
         self._is_held_back = False
-        missed, self._missed = self._missed, None
+        missed = self._missed
+        self._missed = None
         if missed is not None:
             self.on_metadata(missed)
 
@@ -179,13 +180,15 @@ class Machine:
     def start(self) -> NodeProcess:
         """Start a process. No process may be running."""
         assert self.process is None
-        process = self.process = NodeProcess(self)
+        process = NodeProcess(self)
+        self.process = process
         process.start()
         return process
 
     def crash(self, *, power_lost: bool) -> None:
         """Kill the process. A power loss also discards unsynced bytes."""
-        process, self.process = self.process, None
+        process = self.process
+        self.process = None
         if process is not None:
             process.loop.kill()
             self.site.streams.process_died(process.loop, silently=power_lost)
@@ -360,7 +363,8 @@ class NodeProcess:
             self.loop.call_soon(lambda: self.spawn(self._leave(tuple(self._tasks), left)))
 
     async def _leave(self, working: Sequence[asyncio.Task[None]], left: Callable[[], None]) -> None:
-        broker, member = self.broker, self.member
+        broker = self.broker
+        member = self.member
         if broker is not None:
             await broker.save_before_stop()
             await broker.leave(LEAVE_TIMEOUT)
@@ -439,7 +443,8 @@ class NodeProcess:
         setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self, entry)
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
         controller = replace(controller, name_rules=name_rules(self.storage, LOG_DIR))
-        storage, clock = self.storage, self.machine.clock
+        storage = self.storage
+        clock = self.machine.clock
         return QuorumMember(
             setup, controller, storage, clock, self.rng, self._peer, self._fail, self._mark_format
         )
@@ -470,8 +475,10 @@ class NodeProcess:
         return ClientSecurity({"SASL": SecurityProtocol.SASL_PLAINTEXT}, authenticator)
 
     def _broker(self, ids: DirectoryIds) -> LateBroker:
-        site, machine = self.machine.site, self.machine
-        log_dirs, node = ids.uuids(machine.log_dirs), site.process_of.get(self.node_id)
+        site = self.machine.site
+        machine = self.machine
+        log_dirs = ids.uuids(machine.log_dirs)
+        node = site.process_of.get(self.node_id)
         identity = BrokerIdentity(self.node_id, site.cluster_id, self.incarnation, None, log_dirs, node)
         file = VoterFile(self.storage, LOG_DIR)
         addresses = file.read() or site.founders

@@ -45,7 +45,8 @@ def longer_pauses() -> Iterator[None]:
 def shared_images() -> Iterator[None]:
     """Cache decoded records and the resulting images inside the block."""
     names = vars(loader)
-    decode, replay = names["decode_record"], names["replay"]
+    decode = names["decode_record"]
+    replay = names["replay"]
     known: dict[tuple[int, ...], tuple[MetadataImage, Sequence[MetadataRecord], MetadataImage]] = {}
 
     def replayed(image: MetadataImage, records: Sequence[MetadataRecord], first_offset: int) -> MetadataImage:
@@ -53,7 +54,8 @@ def shared_images() -> Iterator[None]:
         found = known.get(key)
         if found is None:
             # The key holds object ids; keep the objects alive so that the ids are not reused.
-            found = known[key] = (image, records, replay(image, records, first_offset))
+            found = (image, records, replay(image, records, first_offset))
+            known[key] = found
         return found[2]
 
     names["decode_record"] = cache(decode)

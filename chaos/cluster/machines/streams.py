@@ -76,7 +76,8 @@ class StreamEnd:
         """Deliver buffered and future data to `on_data`."""
         self._on_data = on_data
         self.on_lost = on_lost
-        early, self._early = self._early, []
+        early = self._early
+        self._early = []
         for data in early:
             on_data(data)
         if self.closed:
@@ -119,7 +120,8 @@ class StreamEnd:
     def take_held(self) -> list[bytes | None]:
         """Take the data buffered during a disconnect."""
         held = self._stuck + self._held
-        self._stuck, self._held = [], []
+        self._stuck = []
+        self._held = []
         return held
 
     def hold(self, data: bytes | None) -> None:
@@ -187,9 +189,12 @@ class Streams:
             self._later(loop, _refuse, caller, address)
             return
         port = (found.machine, address[1])
-        near, far = StreamEnd(self, loop, machine, port), StreamEnd(self, found.loop, found.machine, port)
-        near.other, far.other = far, near
-        self._open[near] = self._open[far] = None
+        near = StreamEnd(self, loop, machine, port)
+        far = StreamEnd(self, found.loop, found.machine, port)
+        near.other = far
+        far.other = near
+        self._open[near] = None
+        self._open[far] = None
         self.simulator.timer(found.loop, self.simulator.now, found.accept, (far, hello), None)
         self._later(loop, _establish, caller, near)
 
@@ -397,7 +402,8 @@ class StreamTransport(asyncio.Transport):
 
     def resume_reading(self) -> None:
         self._reading = True
-        unread, self._unread = self._unread, []
+        unread = self._unread
+        self._unread = []
         for data in unread:
             self._received(data)
 

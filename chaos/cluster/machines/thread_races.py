@@ -35,7 +35,8 @@ def thread_races(plan: Plan, *, may_pause: bool = True) -> Iterator[None]:
     if rng.random() >= RACING_SHARE or not plan.has("thread-races"):
         yield
         return
-    pauses, large = JobPauses(rng), rng.choice(LARGE_APPEND_BYTES)
+    pauses = JobPauses(rng)
+    large = rng.choice(LARGE_APPEND_BYTES)
     writes_all = rng.random() < ALL_APPENDS_SHARE or large == LARGE_APPEND_BYTES[-1]
     try:
         with replaced(

@@ -10,8 +10,11 @@ from chaos.simulation.scenario import override
 
 EVERYWHERE = "everywhere"
 """The `operation` of a scenario for these histories."""
-RUNNING, STOPPED, KILLED, POWER_LOST = STATES = ("running", "stopped", "killed", "power-lost")
-SEGMENTS, ENTRIES, OTHER_FILES = "segments", "entries", "others"
+STATES = ("running", "stopped", "killed", "power-lost")
+RUNNING, STOPPED, KILLED, POWER_LOST = STATES
+SEGMENTS = "segments"
+ENTRIES = "entries"
+OTHER_FILES = "others"
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,8 @@ from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.disk.files import ENTRIES, LOG
 
 DIRECTORY = log_directory(TOPIC, 0)
-_BASE_OFFSET, _EPOCH = slice(0, 8), slice(12, 16)
+_BASE_OFFSET = slice(0, 8)
+_EPOCH = slice(12, 16)
 """The bytes of two fields of a batch that Kafka's checksum omits."""
 _MAGIC_END = 17
 
@@ -52,7 +53,8 @@ class DiskBefore:
         Nothing tells such a batch from the first batch of a new epoch, so the histories leave this fault out.
         In a compacted log the same holds for a raised base offset, which looks like a gap.
         """
-        storage, readable = self._storage, []
+        storage = self._storage
+        readable = []
         for path, before in sorted(self._files.items()):
             if path.endswith(LOG) and storage.exists(path):
                 after = storage.on_medium(path)
@@ -64,7 +66,9 @@ class DiskBefore:
         if not readable:
             return
         path, start = readable[-1]
-        entries, before, after = path.removesuffix(LOG) + ENTRIES, self._files[path], storage.on_medium(path)
+        entries = path.removesuffix(LOG) + ENTRIES
+        before = self._files[path]
+        after = storage.on_medium(path)
         if storage.exists(entries) and storage.on_medium(entries) == self._files.get(entries):
             return
         fields = (_BASE_OFFSET, _EPOCH) if compacts else (_EPOCH,)
@@ -83,7 +87,8 @@ class DiskBefore:
 
     def compare(self) -> ReplicaCopies:
         """Compare the files with the medium. A batch is intact if its place still has its bytes."""
-        storage, keeps_entries = self._storage, True
+        storage = self._storage
+        keeps_entries = True
         copies: list[Copy] = []
         for path, before in self._files.items():
             after = storage.on_medium(path) if storage.exists(path) else b""
@@ -106,7 +111,8 @@ def _copies_in(before: bytes, after: bytes, entries: bytes) -> Iterator[Copy]:
     moved_to = [at for start, _, data in batches if 0 <= (at := after.find(data)) < start]
     is_led_to = True
     for start, header, data in batches:
-        end, has_entry = start + header.size, data[:BATCH_OVERHEAD] in entries
+        end = start + header.size
+        has_entry = data[:BATCH_OVERHEAD] in entries
         is_followed = end == len(after) or after[end:][:_MAGIC_END][-1:] == before[end:][:_MAGIC_END][-1:]
         is_overtaken = any(at < start for at in moved_to)
         is_found = has_entry or ((is_led_to or is_followed) and not is_overtaken)
@@ -127,14 +133,16 @@ def log_files(storage: RottingStorage, directory: str = DIRECTORY) -> list[str]:
 
 def has_all_entries(storage: RottingStorage, segment: str) -> bool:
     """Whether the file beside a segment has the header of each of the segment's batches."""
-    content, entries = storage.content(segment), _entries_beside(storage, segment)
+    content = storage.content(segment)
+    entries = _entries_beside(storage, segment)
     return all(content[start : start + BATCH_OVERHEAD] in entries for start, _ in whole_batches(content))
 
 
 def rotten_batches(storage: RottingStorage) -> Iterator[BatchHeader]:
     """The batches that only the page cache has intact."""
     for path in log_files(storage):
-        cached, medium = storage.content(path), storage.on_medium(path)
+        cached = storage.content(path)
+        medium = storage.on_medium(path)
         if path.endswith(LOG) and cached != medium:
             for start, header in whole_batches(cached):
                 if not medium.startswith(cached[start : start + header.size], start):

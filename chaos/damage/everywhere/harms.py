@@ -7,7 +7,11 @@ from collections.abc import Sequence
 
 from chaos.damage.files import FLIP, REMOVE, SHORTEN, whole_batches
 
-HEADER_BIT, BLOCK, ZEROS, MISPLACED, FOREIGN = "header-bit", "block", "zeros", "misplaced", "foreign"
+HEADER_BIT = "header-bit"
+BLOCK = "block"
+ZEROS = "zeros"
+MISPLACED = "misplaced"
+FOREIGN = "foreign"
 IN_PLACE = (FLIP, HEADER_BIT, BLOCK, ZEROS, MISPLACED, FOREIGN)
 """The harms that keep a file's size."""
 HARMS = (*IN_PLACE, SHORTEN, REMOVE)

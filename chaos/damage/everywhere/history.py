@@ -81,7 +81,8 @@ class EverywhereHistory(ScriptedCluster):
     _judge: Judge
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
-        conditions = self._conditions = drawn.draw_conditions(plan)
+        conditions = drawn.draw_conditions(plan)
+        self._conditions = conditions
         self._rng = plan.chance("script")
         scenario = small_cluster(
             {},
@@ -101,7 +102,8 @@ class EverywhereHistory(ScriptedCluster):
         self._deleted_to = 0
         self._pending: tuple[Written, LocalReplica, LeaderRole] | None = None
         """The batch that a busy client has appended, and that awaits its commit."""
-        self._has_written = self._has_ended_transactions = False
+        self._has_written = False
+        self._has_ended_transactions = False
         self._writes_end = 0.0
         self._pauses: tuple[float, ...] = PAUSES
         self._synced: dict[int, int] = {}
@@ -174,7 +176,8 @@ class EverywhereHistory(ScriptedCluster):
 
     def _append(self, leader: LocalReplica, batch: Written, data: bytes) -> LogAppendInfo | None:
         """Append as with `acks=all`. Returns None if the log is busy. Raises KafkaError."""
-        header, clock = batch.header, self._machines[leader.local_id].clock
+        header = batch.header
+        clock = self._machines[leader.local_id].clock
         origin = Origin.COORDINATOR if header.is_control else Origin.CLIENT
         with self._inside(leader.local_id):
             if batch.transaction is not None:
@@ -214,7 +217,8 @@ class EverywhereHistory(ScriptedCluster):
             self._pending = None
         elif leader.high_watermark >= batch.header.next_offset:
             self._ledger.note_acknowledged(batch)
-            self._pending, self._has_written = None, True
+            self._pending = None
+            self._has_written = True
 
     def _write(self, batch: Written) -> None:
         """Write a batch to a partition whose leader is settled."""
@@ -253,7 +257,8 @@ class EverywhereHistory(ScriptedCluster):
     def _retry(self) -> None:
         """Send each idempotent producer's last batch again. A refusal is fine."""
         for producer in IDEMPOTENT:
-            batch, leader = self._ledger.last_of.get(producer), self._leader()
+            batch = self._ledger.last_of.get(producer)
+            leader = self._leader()
             if batch is None or leader is None or not self._must_know(batch):
                 continue
             with contextlib.suppress(KafkaError):
@@ -286,7 +291,8 @@ class EverywhereHistory(ScriptedCluster):
     # -- before the damage ------------------------------------------------------------------------
 
     def _write_history(self) -> None:
-        conditions, rng = self._conditions, self._rng
+        conditions = self._conditions
+        rng = self._rng
         lagging = min(conditions.lagging, conditions.replicas - self._shape.min_isr)
         steps = [self._restart_leader] * rng.randrange(3) + [self._fall_behind] * lagging
         when = dict(zip(rng.sample(range(1, conditions.batches), len(steps)), steps, strict=True))
@@ -350,7 +356,8 @@ class EverywhereHistory(ScriptedCluster):
         if any(each.has_lost_its_end_unseen() for each in before.values()):
             self._pauses = SHORT_PAUSES
         replicas = [each.compare() for each in before.values()]
-        judge = self._judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
+        judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
+        self._judge = judge
         for broker, (copies, recovery_point, _) in zip(self._brokers, replicas, strict=True):
             damaged = [each.header.base_offset for each in copies if not each.is_intact]
             end = copies[-1].header.next_offset if copies else 0
@@ -361,8 +368,11 @@ class EverywhereHistory(ScriptedCluster):
         self._has_written = False
 
     def _harm(self, broker: int, name: str) -> None:
-        conditions, storage, rng = self._conditions, self._storage(broker), self.plan.chance(name)
-        harm, target = rng.choice(conditions.harms), rng.choice(conditions.targets)
+        conditions = self._conditions
+        storage = self._storage(broker)
+        rng = self.plan.chance(name)
+        harm = rng.choice(conditions.harms)
+        target = rng.choice(conditions.targets)
         files = [each for each in (*log_files(storage), *_CHECKPOINTS) if storage.exists(each)]
         files = [each for each in files if storage.content(each) and not each.endswith(LEFTOVERS)]
         files = [each for each in files if _target_of(each) == target]
@@ -450,7 +460,8 @@ class EverywhereHistory(ScriptedCluster):
 
     def _give_up(self) -> None:
         """Give up the first range that `kraft topics discard-damaged` offers. The judge must agree."""
-        name, answers = ReplicaName(TOPIC, bytes(16), 0), dict[int, ReplicaDamage]()
+        name = ReplicaName(TOPIC, bytes(16), 0)
+        answers = dict[int, ReplicaDamage]()
         deleted_to = 0  # a replica that has lost its checkpoint may have damage in deleted records
         for broker in self._brokers:
             if (replica := self._replica_on(broker)) is None:
@@ -462,7 +473,8 @@ class EverywhereHistory(ScriptedCluster):
             0, state.leader, state.leader_epoch, tuple(state.replicas), tuple(state.isr), ()
         )
         for lost in compare_replicas(TOPIC, partition, answers).lost[:1]:
-            offsets, replica = range(lost.start_offset, lost.end_offset), self._replica_on(lost.broker)
+            offsets = range(lost.start_offset, lost.end_offset)
+            replica = self._replica_on(lost.broker)
             if offsets.stop > deleted_to and not self._judge.may_give_up(offsets.start, offsets.stop):
                 raise ViolationError(f"a discard is offered for {offsets}, which has an intact copy")
             self.trace.note("give up", lost.broker, offsets.start, offsets.stop)
@@ -557,7 +569,9 @@ class EverywhereHistory(ScriptedCluster):
 
     def _read(self, broker: int, *, read_committed: bool) -> tuple[list[bytes], str | None]:
         """The data batches that a consumer gets from a replica, and the first refusal."""
-        replica, served, refusal = self._replica_on(broker), list[bytes](), None
+        replica = self._replica_on(broker)
+        served = list[bytes]()
+        refusal = None
         if replica is None:
             return served, "has no replica"
         offset = replica.log.start_offset
@@ -567,7 +581,8 @@ class EverywhereHistory(ScriptedCluster):
                     read = replica.read(offset, 1 << 20, read_committed=read_committed, leader_only=False)
                     data = read.records.bytes() if read.records.size else b""
             except KafkaError as error:
-                refusal, offset = refusal or f"refuses offset {offset}: {error}", offset + 1
+                refusal = refusal or f"refuses offset {offset}: {error}"
+                offset = offset + 1
                 continue
             if not data:
                 break

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 
 from kafkawire.records import BatchHeader, ControlType, build_batch, build_control_batch, read_header
 
-IDEMPOTENT, TRANSACTIONAL = (1, 2), (3, 4)
+IDEMPOTENT = (1, 2)
+TRANSACTIONAL = (3, 4)
 """Producer ids."""
 STEP_MS = 4000
 """The distance between the timestamps of two batches. It decides when segments roll and expire."""
@@ -62,7 +63,8 @@ class Ledger:
 
     def batch(self, producer: int = -1) -> Written:
         """The next batch of a producer, or a plain batch."""
-        rng, timestamp = self.rng, self._next_timestamp()
+        rng = self.rng
+        timestamp = self._next_timestamp()
         last = self.last_of.get(producer)
         sequence = last.header.base_sequence + last.header.record_count if last else 0
         shapes = [
@@ -93,7 +95,8 @@ class Ledger:
             coordinator_epoch=0,
         )
         transaction = self.open.pop(producer, Transaction())
-        transaction.commits, transaction.marker = commits, Written(data, data)
+        transaction.commits = commits
+        transaction.marker = Written(data, data)
         return transaction.marker
 
     def _next_timestamp(self) -> int:

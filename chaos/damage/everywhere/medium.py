@@ -66,6 +66,7 @@ class _Cache(PageCache):
         self._storage = storage
 
     def read_medium(self, file: CachedFile, position: int, size: int) -> bytes:
-        cached, storage = file.read_at(position, size), self._storage
+        cached = file.read_at(position, size)
+        storage = self._storage
         is_named = storage.exists(file.path) and storage.content(file.path).startswith(cached, position)
         return storage.on_medium(file.path)[position : position + size] if is_named else cached

@@ -168,7 +168,8 @@ async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> No
 async def _commit(
     task: Task, consumer: AIOKafkaConsumer, to_commit: dict[TopicPartition, int], journal: ClientJournal
 ) -> None:
-    wanted, began = dict(to_commit), time.monotonic()
+    wanted = dict(to_commit)
+    began = time.monotonic()
     to_commit.clear()
     try:
         await consumer.commit(wanted)

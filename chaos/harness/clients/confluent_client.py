@@ -200,7 +200,8 @@ class _Member:
 
     def everything_is_committed(self) -> bool:
         """True if the group has committed the end of every partition."""
-        group, topic = self._task.group, self._task.topic
+        group = self._task.group
+        topic = self._task.topic
         every = [TopicPartition(topic, index) for index in range(self._task.partitions)]
         began = time.monotonic()
         committed = self.consumer.committed(every, SHORT_TIMEOUT)
@@ -231,7 +232,8 @@ def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
 
 
 def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
-    wanted, began = dict(member.to_commit), time.monotonic()
+    wanted = dict(member.to_commit)
+    began = time.monotonic()
     member.to_commit.clear()
     outcome = Outcome.ACKNOWLEDGED
     try:
@@ -295,13 +297,16 @@ class _Copier:
 
     def copy(self, reads: list[Read]) -> None:
         """Run one transaction. Raises KafkaException for errors that require a new producer."""
-        task, journal, number = self._task, self._journal, self._transaction
+        task = self._task
+        journal = self._journal
+        number = self._transaction
         self._transaction += 1
         journal.polled(reads, committed_only=True, transaction=number)
         self._producer.begin_transaction()
         try:
             self._send(reads, number)
-            offsets, began = _next_offsets(reads), time.monotonic()
+            offsets = _next_offsets(reads)
+            began = time.monotonic()
             self._producer.send_offsets_to_transaction(
                 [TopicPartition(task.topic, index, offset) for index, offset in offsets.items()],
                 self._member.consumer.consumer_group_metadata(),
@@ -324,7 +329,8 @@ class _Copier:
 
     def _send(self, reads: list[Read], number: int) -> None:
         for read_ in reads:
-            record, self._next_record = self._next_record, self._next_record + 1
+            record = self._next_record
+            self._next_record = self._next_record + 1
             key = record % KEYS
             run_ = SentRun(self._task.target, read_.partition, key, record, 1, number, read_.record)
             self._journal.sent(run_)

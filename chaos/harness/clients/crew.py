@@ -117,7 +117,8 @@ class Crew:
         self.replaced += 1
         member.number += 1
         task = self._successor(member)
-        member.process, member.is_ready = self._process(task), False
+        member.process = self._process(task)
+        member.is_ready = False
         try:
             await member.process.start()
         except StartError as error:
@@ -126,7 +127,8 @@ class Crew:
 
     def _successor(self, member: _Member) -> Task:
         """The remaining work, as a task for the client's next process."""
-        task, number = member.task, member.number
+        task = member.task
+        number = member.number
         sent = self._observations.clients[task.name].sent
         return replace(
             task,

@@ -227,7 +227,8 @@ def _lines(path: Path) -> Iterator[tuple[JournalLine, str]]:
 
 
 def _events(client: str, line: JournalLine, start: float) -> Iterator[Event]:
-    at, fields = line.at, line.fields
+    at = line.at
+    fields = line.fields
     match line.kind:
         case "S":
             yield from _sent(client, at, line.sent())

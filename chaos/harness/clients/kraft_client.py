@@ -48,7 +48,8 @@ async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
     lanes: dict[int, deque[tuple[int, int]]] = {index: deque() for index in range(task.partitions)}
 
     def acknowledged(news: Acknowledged) -> None:
-        offset, left = news.base_offset, news.count
+        offset = news.base_offset
+        left = news.count
         pace.unsettled -= news.count
         lane = lanes[news.partition]
         while left:
@@ -108,7 +109,8 @@ async def read_back(task: Task, journal: ClientJournal, stop: Stop) -> None:
 
 async def work(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A member and two unruly workers. After the stop, a further member drains the queue."""
-    witness, rng = Witness(task.name, HARNESS_QUEUE, time.monotonic, journal.queue_event), random.Random()
+    witness = Witness(task.name, HARNESS_QUEUE, time.monotonic, journal.queue_event)
+    rng = random.Random()
     witness.note(HARNESS_QUEUE.declared(task.name, witness.now()))
     async with TappedCluster(witness, task.bootstrap, options_of(task)) as cluster:
         workers = (members.work, misbehave, misbehave)

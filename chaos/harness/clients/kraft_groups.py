@@ -118,7 +118,8 @@ def _next_offsets(reads: list[Read]) -> dict[TopicPartition, int]:
 
 
 async def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
-    wanted, began = dict(member.to_commit), time.monotonic()
+    wanted = dict(member.to_commit)
+    began = time.monotonic()
     outcome = Outcome.ACKNOWLEDGED
     try:
         await member.consumer.commit(wanted)
@@ -168,14 +169,16 @@ class _Copier:
 
     async def copy(self, reads: list[Read]) -> None:
         """Run one transaction. Raises KafkaError for errors that require a new producer."""
-        journal, number = self._journal, self._transaction
+        journal = self._journal
+        number = self._transaction
         self._transaction += 1
         journal.polled(reads, committed_only=True, transaction=number)
         sent: dict[int, Delivery] = {}
         try:
             self._producer.begin()
             await self._send(reads, number, sent)
-            began, offsets = time.monotonic(), _next_offsets(reads)
+            began = time.monotonic()
+            offsets = _next_offsets(reads)
             await self._producer.send_offsets(offsets, self._member.consumer.group_metadata)
             self._write_offsets(offsets, began, number)
             journal.committing(number, commit=True)
@@ -200,7 +203,8 @@ class _Copier:
 
     async def _send(self, reads: list[Read], number: int, sent: dict[int, Delivery]) -> None:
         for read in reads:
-            record, self._next_record = self._next_record, self._next_record + 1
+            record = self._next_record
+            self._next_record = self._next_record + 1
             key = record % KEYS
             self._journal.sent(
                 SentRun(self._task.target, read.partition, key, record, 1, number, read.record)
@@ -212,10 +216,12 @@ class _Copier:
 
     async def _settle(self, sent: Mapping[int, Delivery]) -> None:
         for record, delivery in sent.items():
-            offset, outcome = NONE, Outcome.UNKNOWN
+            offset = NONE
+            outcome = Outcome.UNKNOWN
             if delivery.done:
                 with contextlib.suppress(KafkaError):
-                    offset, outcome = await delivery, Outcome.ACKNOWLEDGED
+                    offset = await delivery
+                    outcome = Outcome.ACKNOWLEDGED
             self._journal.settled(record, outcome, offset)
         self._journal.flush()
 

@@ -133,7 +133,8 @@ async def _produce(connection: Connection, request: ProduceRequest, pause: float
 
 async def _upload(connection: Connection, frame: bytes, rate: int, head_start: float) -> None:
     """Send the frame again and again. The share `head_start` goes at once, to put the uploads out of step."""
-    sent, count = 0, round(len(frame) * head_start)
+    sent = 0
+    count = round(len(frame) * head_start)
     with contextlib.suppress(*CONNECTION_FAILURES):
         await asyncio.sleep(head_start * UPLOAD_STEP)
         while True:
@@ -141,7 +142,8 @@ async def _upload(connection: Connection, frame: bytes, rate: int, head_start: f
             if not transport.get_write_buffer_size():
                 piece = frame[sent : sent + count]
                 transport.write(piece)
-                sent, count = (sent + len(piece)) % len(frame), round(rate * UPLOAD_STEP)
+                sent = (sent + len(piece)) % len(frame)
+                count = round(rate * UPLOAD_STEP)
             await asyncio.sleep(UPLOAD_STEP)
 
 

@@ -63,7 +63,9 @@ class _SentRuns:
             if taken <= 0:
                 return
             yield at, run, taken
-            first, count, index = first + taken, count - taken, index + 1
+            first = first + taken
+            count = count - taken
+            index = index + 1
 
 
 class Observations:

@@ -76,7 +76,8 @@ def encode_task(task: Task) -> str:
 def decode_task(text: str) -> Task:
     """Decode a task. Raises ValueError, TypeError or KeyError for invalid text."""
     fields = json.loads(text)
-    fields["library"], fields["role"] = Library(fields["library"]), ClientRole(fields["role"])
+    fields["library"] = Library(fields["library"])
+    fields["role"] = ClientRole(fields["role"])
     fields["topics"] = tuple((str(name), int(count)) for name, count in fields["topics"])
     return Task(**fields)
 
@@ -104,7 +105,8 @@ class Pace:
         if count <= 0 or (count < min(BURST // 4, self._task.rate) and due < self._task.records):
             return None
         first = self._task.first_record + self._sent
-        partition, key = self._burst % self._task.partitions, self._burst % KEYS
+        partition = self._burst % self._task.partitions
+        key = self._burst % KEYS
         self._burst += 1
         self._sent += count
         self.unsettled += count

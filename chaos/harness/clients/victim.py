@@ -31,8 +31,12 @@ from kraft.client.connections import (
 from kraft.client.security.options import PLAINTEXT, Security
 from kraft.launch.local_cluster import HOST
 
-SMALL, LARGE, READ, METADATA = "a small write", "a write of 500 kB", "a read", "a Metadata request"
-SMALL_BYTES, LARGE_BYTES = 100, 500_000
+SMALL = "a small write"
+LARGE = "a write of 500 kB"
+READ = "a read"
+METADATA = "a Metadata request"
+SMALL_BYTES = 100
+LARGE_BYTES = 500_000
 INTERVALS = {SMALL: 0.01, LARGE: 1.0, METADATA: 0.1}
 """Seconds between two requests, or records."""
 FETCH_BYTES = 1024 * 1024
@@ -93,7 +97,9 @@ class Victim:
     async def watch(self) -> AsyncIterator[Waits]:
         """Work during the block. The waits are complete after it. Raises one of CONNECTION_FAILURES."""
         waits = Waits()
-        self._is_ending, self._acknowledged, self._read = False, [], []
+        self._is_ending = False
+        self._acknowledged = []
+        self._read = []
         with contextlib.ExitStack() as stack:
             connections = {}
             for kind in waits.seconds:
@@ -117,7 +123,8 @@ class Victim:
 
     async def _repeat(self, kind: str, connection: Connection, waits: Waits) -> None:
         """Keep one request in flight. What falls due meanwhile waits, and that wait counts."""
-        interval, due = INTERVALS[kind], time.monotonic()
+        interval = INTERVALS[kind]
+        due = time.monotonic()
         while not self._is_ending:
             if (now := time.monotonic()) < due:
                 await asyncio.sleep(min(due - now, 0.1))

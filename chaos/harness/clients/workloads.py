@@ -92,7 +92,8 @@ class _Casting:
         producers = sum(task.role is ClientRole.PRODUCE and not task.records for task in self._tasks)
         share, rest = divmod(self._options.records, max(1, producers))
         rate = self._options.records / self._options.duration / SHARE_OF_TIME / max(1, producers)
-        tasks, produced = [], 0
+        tasks = []
+        produced = 0
         for number, task in enumerate(self._tasks):
             named = replace(task, first_record=number * RECORDS_PER_CLIENT)
             if task.role is ClientRole.PRODUCE and not task.records:
@@ -124,7 +125,8 @@ class _Casting:
         for library in self._options.libraries:
             if library not in COPIERS:
                 continue
-            source, target = self._topic(f"source-{library}"), self._topic(f"copy-{library}")
+            source = self._topic(f"source-{library}")
+            target = self._topic(f"copy-{library}")
             group = f"copiers-{library}"
             self._groups.append(group)
             self._add(library, ClientRole.PRODUCE, f"writer-{library}", source)

@@ -36,7 +36,8 @@ class ControllerBehind(Nemesis):
 
     async def inject(self) -> str:
         """Returns when the survivors, including the lagging controller, have elected an active controller."""
-        observer, faults = self.stage.observer, self.stage.faults
+        observer = self.stage.observer
+        faults = self.stage.faults
         active = await observer.active_controller()
         behind = self.rng.choice([node_id for node_id in self.stage.controllers if node_id != active])
         self.hit = [behind]

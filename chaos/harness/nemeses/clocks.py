@@ -5,7 +5,8 @@ from __future__ import annotations
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.skewed_node import set_offset
 
-MIN_SKEW, MAX_SKEW = 1.0, 1800.0
+MIN_SKEW = 1.0
+MAX_SKEW = 1800.0
 """Skew in seconds. Beyond an hour, a broker rejects timestamps from clients with correct clocks."""
 
 

@@ -53,7 +53,9 @@ class NoSpace(Nemesis):
     async def inject(self) -> str:
         """Fill the disks."""
         assert self.stage.disks is not None
-        everybody, restarts, room = self.rng.random() < 0.5, self.rng.random() < 1 / 3, self.rng.choice(ROOMS)
+        everybody = self.rng.random() < 0.5
+        restarts = self.rng.random() < 1 / 3
+        room = self.rng.choice(ROOMS)
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = await self.stage.disks.fill(self.stage.everybody if everybody else [victim], room)
         if restarts:

@@ -34,7 +34,8 @@ class _Neighbours(Nemesis):
 
     async def inject(self) -> str:
         """Run the neighbours on one partition, and the victim on another."""
-        stage, broker = self.stage, self.rng.choice(self.stage.brokers)
+        stage = self.stage
+        broker = self.rng.choice(self.stage.brokers)
         self.hit = [broker]
         self._topic = f"neighbours-{self.rng.getrandbits(48):012x}"
         await create_topic_at(stage, broker, self._topic, partitions=2)

@@ -44,7 +44,8 @@ class Disconnect(_OnLinks):
         for members in (self.stage.controllers, self.stage.brokers):
             side += self.rng.sample(members, minority(members))
         side = sorted(set(side) or {self.rng.choice(self.stage.everybody)})
-        self.hit, others = side, self.others(*side)
+        self.hit = side
+        others = self.others(*side)
         await self.stage.network.disconnect(both_ways(side, others))
         return f"{_names(side)} from {_names(others)}"
 
@@ -84,7 +85,8 @@ class PartialDisconnect(_OnLinks):
 
 class _Isolate(_OnLinks):
     async def _isolate(self, victim: int) -> str:
-        self.hit, others = [victim], self.others(victim)
+        self.hit = [victim]
+        others = self.others(victim)
         await self.stage.network.disconnect(both_ways([victim], others))
         return f"node {victim} from all nodes{' and clients' if CLIENT in others else ''}"
 

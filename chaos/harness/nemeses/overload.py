@@ -80,9 +80,11 @@ class Overload(Nemesis):
         await delete_big_topic(self.stage, self._topic)
 
     async def _saturate(self) -> str:
-        stage, until = self.stage, self.stage.observer.until
+        stage = self.stage
+        until = self.stage.observer.until
         self.hit = stage.brokers
-        broker, victims_topic = self.rng.choice(stage.brokers), f"beside-{self._topic}"
+        broker = self.rng.choice(stage.brokers)
+        victims_topic = f"beside-{self._topic}"
         await create_topic_at(stage, broker, victims_topic)
         before = await until(self._leadership)
         # A write gets only a fair share, so it may wait for some rounds of the crowd's turns.
@@ -124,7 +126,8 @@ class Overload(Nemesis):
             await asyncio.gather(*(each.kill() for each in crowds if each.running))
 
     def _crowd(self, broker: int) -> ManagedProcess:
-        nodes, name = self.stage.nodes, f"crowd-{broker}"
+        nodes = self.stage.nodes
+        name = f"crowd-{broker}"
         ports = {each.node_id: each.kafka_port for each in nodes.plan.nodes if each.kafka_port is not None}
         plan = CrowdPlan(broker, ports, self._topic, logins_of(self.stage))
         command = module_command("chaos.harness.clients.crowd", msgspec.json.encode(plan).decode())

@@ -16,7 +16,8 @@ from kraft.launch.local_cluster import ClusterPlan
 
 FROZEN = PATIENCE + 2.0
 """Seconds. A victim that waits for the disk has starved."""
-HEALTHY, STALLED = 0, 1
+HEALTHY = 0
+STALLED = 1
 """The topic's partitions, and the numbers of their log directories."""
 
 
@@ -45,7 +46,8 @@ class StalledDirectory(Nemesis):
 
     async def inject(self) -> str:
         """Put a partition into each directory, and watch a client of each."""
-        stage, broker = self.stage, self.rng.choice(self.stage.brokers)
+        stage = self.stage
+        broker = self.rng.choice(self.stage.brokers)
         self.hit = [broker]
         self._topic = f"stalled-{self.rng.getrandbits(48):012x}"
         await create_topic_at(stage, broker, self._topic, partitions=2)

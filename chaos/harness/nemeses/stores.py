@@ -28,7 +28,8 @@ class _BucketNemesis(Nemesis):
         super().__init__(stage, rng)
         if stage.bucket is None or stage.crew is None:
             raise TypeError("this run has no bucket")
-        self.bucket, self.crew = stage.bucket, stage.crew
+        self.bucket = stage.bucket
+        self.crew = stage.crew
 
     @classmethod
     def conflict(cls, store: StoreKind | None, workloads: Collection[Workload]) -> str | None:
@@ -52,7 +53,8 @@ class Restore(_BucketNemesis):
 
     async def inject(self) -> str:
         """Back up once the clients work, and lose the cluster a moment later."""
-        stage, self.hit = self.stage, self.stage.everybody
+        stage = self.stage
+        self.hit = self.stage.everybody
         await self.crew.until_at_work()
         requested = time.monotonic()
         await stage.back_up()

@@ -50,7 +50,8 @@ async def create_topic_at(stage: Stage, broker: int, name: str, partitions: int 
 
 def victim_at(stage: Stage, broker: int, topic: str, partition: int) -> Victim:
     """A victim for an empty partition of `broker`."""
-    port, logins = own_port(stage, broker), logins_of(stage)
+    port = own_port(stage, broker)
+    logins = logins_of(stage)
     security = stored_login(logins, "admin", f"{HOST}:{port}").security() if logins else PLAINTEXT
     return Victim(Place(port, topic, partition), security)
 

@@ -46,7 +46,8 @@ class Disks:
     def _bind(self) -> None:
         # Use a thread: each call blocks on the file system's process.
         for node in self._plan.nodes:
-            source, directory = self._volume / node.name, self._plan.directory / node.name
+            source = self._volume / node.name
+            directory = self._plan.directory / node.name
             source.mkdir()
             directory.mkdir(parents=True)
             bind(source, directory)

@@ -20,7 +20,10 @@ from kraft.system import IS_LINUX, posix
 DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUSER = 0x10000000
-_MS_REMOUNT, _MS_BIND, _MS_REC, _MS_PRIVATE = 1 << 5, 1 << 12, 1 << 14, 1 << 18
+_MS_REMOUNT = 1 << 5
+_MS_BIND = 1 << 12
+_MS_REC = 1 << 14
+_MS_PRIVATE = 1 << 18
 _MNT_DETACH = 2
 
 
@@ -37,7 +40,8 @@ def _libc() -> ctypes.CDLL:
 def enter_private_mounts() -> None:
     """Make future mounts private to this process and its children. Raises OSError."""
     libc = _libc()
-    user, group = posix.os.geteuid(), posix.os.getegid()
+    user = posix.os.geteuid()
+    group = posix.os.getegid()
     _check(libc.unshare(_CLONE_NEWNS | (0 if user == 0 else _CLONE_NEWUSER)))
     if user != 0:
         Path("/proc/self/setgroups").write_text("deny")

@@ -7,14 +7,16 @@ import struct
 from enum import IntEnum
 from typing import NamedTuple
 
-MAJOR, MINOR = 7, 31
+MAJOR = 7
+MINOR = 31
 MAX_WRITE = 1024 * 1024
 MAX_PAGES = 256
 BUFFER = MAX_WRITE + 64 * 1024
 BIG_WRITES = 1 << 5
 WRITEBACK_CACHE = 1 << 16
 MAX_PAGES_FLAG = 1 << 22
-SET_MODE, SET_SIZE = 1, 8
+SET_MODE = 1
+SET_SIZE = 8
 BLOCK = 4096
 
 IN_HEADER = struct.Struct("<IIQQIIII")

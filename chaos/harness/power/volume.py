@@ -129,7 +129,8 @@ class Volume:
         node = self.node(number)
         if not data:
             return
-        size, end = len(node.data), offset + len(data)
+        size = len(node.data)
+        end = offset + len(data)
         self._take(max(0, end - size))
         node.unsynced.append(UndoRecord(min(offset, size), bytes(node.data[offset:end]), size))
         if offset > size:

@@ -82,7 +82,8 @@ def _install(prefix: Path) -> None:
 @contextlib.contextmanager
 def running_seaweed(directory: Path) -> Iterator[Seaweed]:
     """Start a server, which blocks for about 20 s. The server dies with this thread. Raises StartError."""
-    program, secret = find_weed(), secrets.token_hex(16)
+    program = find_weed()
+    secret = secrets.token_hex(16)
     directory.mkdir(parents=True, exist_ok=True)
     users = [
         {"name": name, "credentials": [{"accessKey": name, "secretKey": secret}], "actions": actions}

@@ -48,7 +48,8 @@ class Churner:
         self._streams = streams
         self._client_numbers = count()
         self._cluster = self._connect()
-        self._clock = clock = SimulatedClock(streams.simulator)
+        clock = SimulatedClock(streams.simulator)
+        self._clock = clock
         self._kafka = KafkaChurn(
             self._cluster, self._connect, REPLICAS, clock_ms=clock.wall_ms, use_login=self._use_login
         )

@@ -99,7 +99,8 @@ class SoakHistory:
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
-        self._simulator = simulator = Simulator()
+        simulator = Simulator()
+        self._simulator = simulator
         self._trace = Trace(simulator, printed=printed)
         self._streams = Streams(simulator, plan.chance("network"), NetworkConditions(latency=(0.0002, 0.002)))
         self._rounds = max(FEWEST_ROUNDS, round(plan.length / ROUND))
@@ -139,7 +140,8 @@ class SoakHistory:
         return check([])
 
     def _run_round(self, number: int) -> None:
-        simulator, end = self._simulator, self._simulator.now + ROUND
+        simulator = self._simulator
+        end = self._simulator.now + ROUND
         self._do(self._churner.churn.run(CHURN))
         simulator.run(end - DISTURBANCE)
         census = {f"node {node}": self._count(node) for node in self._machines}
@@ -214,7 +216,8 @@ class SoakHistory:
         process = self._machines[CONTROLLERS[0]].process
         assert process is not None
         assert process.member is not None
-        snapshots = self._exercised["metadata snapshots"] = process.member.driver.counters.snapshots_taken
+        snapshots = process.member.driver.counters.snapshots_taken
+        self._exercised["metadata snapshots"] = snapshots
         if snapshots < self._rounds:
             raise ViolationError(f"the metadata log was trimmed only {snapshots} times")
 

@@ -47,7 +47,8 @@ async def apply(
     Shows the plan, and carries it out with --execute. Deletes only with --prune.
     A new replication factor moves replicas, at the rate of --throttle.
     """
-    wanted, rate = wanted_resources(session.terminal, files, more), throttle_rate(throttle)
+    wanted = wanted_resources(session.terminal, files, more)
+    rate = throttle_rate(throttle)
     await session.connect(retry=True)
     plan = session.previewed(await plan_cluster(session.target, wanted, prune=prune, may_read_only=False))
     passwords, sources, missing = await secrets_for(plan)
@@ -63,7 +64,9 @@ async def secrets_for(
     plan: ClusterPlan,
 ) -> tuple[dict[str, str], dict[str, MirrorSource], list[OperationError]]:
     """The users' passwords and the mirrors' sources for the plan, and an error for each missing secret."""
-    passwords, sources, missing = {}, {}, []
+    passwords = {}
+    sources = {}
+    missing = []
     for _, resource, values in (each for each in plan.steps if each.action is not Action.DELETE):
         try:
             if resource.kind is Kind.USER:

@@ -92,7 +92,8 @@ def password_of(user: Resource) -> str:
 
 async def source_of(mirror: Resource) -> MirrorSource:
     """The mirror's address, with the login of its `source_config`. Raises OperationError."""
-    login, settings = mirror.password, {}
+    login = mirror.password
+    settings = {}
     with at(login.place if login else mirror.place):
         if login is not None:
             settings = of_connections(parse_client_file(read_text(_path(login)), _path(login)))

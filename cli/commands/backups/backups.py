@@ -55,7 +55,8 @@ async def status(session: Invocation) -> int:
     has a problem, or its restore point is missing or overdue.
     """
     found = await checked_status(session.target)
-    on_disks, summary = Counter[str](), summary_of(found)
+    on_disks = Counter[str]()
+    summary = summary_of(found)
     if found.topics:
         for (topic, _), sizes in (await replica_sizes(session.target)).sizes.items():
             on_disks[topic] += sum(sizes.values())
@@ -163,13 +164,16 @@ async def keep(
 
     The name then works as --at. backup.keep.daily and backup.keep.monthly keep points on a schedule.
     """
-    patience, choice, target = parse_duration_ms(wait) / 1000, _without_name(at), session.target
+    patience = parse_duration_ms(wait) / 1000
+    choice = _without_name(at)
+    target = session.target
     try:
         check_new_name(name)
     except BucketError as error:
         raise OperationError(FailureKind.INVALID, str(error)) from None
     await require_bucket(target)
-    reader, point = BrokerReader(target), None
+    reader = BrokerReader(target)
+    point = None
     if at is not None:
         point = (await reader.describe(choice or await _named(reader, at))).restore_point
     for kept in await kept_points(reader):
@@ -322,7 +326,9 @@ async def repair(session: Invocation, topics: options.Topics = None, wait: optio
 
     Verifies the point, makes a new point, and verifies that. Exits with 1 if damage remains.
     """
-    patience, target, reader = parse_duration_ms(wait) / 1000, session.target, BrokerReader(session.target)
+    patience = parse_duration_ms(wait) / 1000
+    target = session.target
+    reader = BrokerReader(session.target)
     await require_bucket(target)
     found = await _verify(session, reader, PointChoice(), topics)
     report = await ask_for_repair(target, found.restore_point, found.damages, validate_only=True)
@@ -362,7 +368,9 @@ async def restore(
     Warnings name the topic's newer records in the bucket, and other topics that have had the name.
     `kraft-node run --init --restore URL` restores a whole cluster.
     """
-    patience, choice, target = parse_duration_ms(wait) / 1000, _without_name(at), session.target
+    patience = parse_duration_ms(wait) / 1000
+    choice = _without_name(at)
+    target = session.target
     await require_bucket(target)
     choice = choice or await _named(BrokerReader(target), at)
     asked = RestoreTopic(

@@ -43,7 +43,8 @@ async def doubts_about(target: Target, text: str) -> list[str]:
     No line if the cluster does not show its backup to this user.
     """
     try:
-        url, cause = str(StoreUrl.parse(text)), "see `kraft backups status`"
+        url = str(StoreUrl.parse(text))
+        cause = "see `kraft backups status`"
     except ValueError:  # only a cluster that does not know the key stores such a value
         return []
     try:

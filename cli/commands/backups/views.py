@@ -195,7 +195,8 @@ def _damages(damages: Sequence[Damage]) -> Iterator[Block]:
 def _offsets(damage: Damage) -> str:
     if damage.is_in_table:
         return "table"
-    start, end = damage.start_offset, damage.end_offset
+    start = damage.start_offset
+    end = damage.end_offset
     return f"{start}-{end - 1}" if start < end else "producers"
 
 

@@ -104,7 +104,8 @@ async def list_groups(
     `lag time` is the age of the oldest unread record. A note marks a group that is stuck, or whose offset
     is outside the log.
     """
-    observe_ms, idle_ms = parse_duration_ms(observe), None if idle is None else parse_duration_ms(idle)
+    observe_ms = parse_duration_ms(observe)
+    idle_ms = None if idle is None else parse_duration_ms(idle)
 
     def is_wanted(group: GroupDetails) -> bool:
         return (
@@ -191,7 +192,8 @@ async def reset(
 
     Shows a preview unless --execute is given. Stop the group's consumers first.
     """
-    goal, chosen = await _goal(session, to, shift_by, to_group, to_file), list[str]()
+    goal = await _goal(session, to, shift_by, to_group, to_file)
+    chosen = list[str]()
     for name, colon, partitions in (each.partition(":") for each in topics or ()):
         chosen += (each + colon + partitions for each in await TOPICS.expand(session, [name]))
     plan = session.previewed(await plan_reset(session.target, group, goal, chosen))

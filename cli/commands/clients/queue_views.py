@@ -183,7 +183,8 @@ def scheduled_view(tasks: Sequence[ScheduledTask], total: int) -> Iterator[Block
 
 def cancellation_view(plan: TaskCancellation, *, executed: bool) -> Iterator[Block]:
     """The earliest tasks, and their number."""
-    shown, verb = plan.tasks[:_PREVIEWED_TASKS], "cancelled" if executed else "would cancel"
+    shown = plan.tasks[:_PREVIEWED_TASKS]
+    verb = "cancelled" if executed else "would cancel"
     yield from scheduled_view(shown, len(shown))
     if shown:
         part = f", of which these are the earliest {len(shown)}" * (len(shown) < len(plan.tasks))

@@ -138,14 +138,16 @@ async def list_queues(
 
     A queue is a share group. A dash marks a number that the cluster does not report.
     """
-    target, observe_ms = session.target, parse_duration_ms(observe)
+    target = session.target
+    observe_ms = parse_duration_ms(observe)
     found = await share_groups(target, where=lambda name: fnmatchcase(name, pattern))
     groups = await observed(
         session, found.groups, observe_ms * (session.output is not OutputFormat.NAME), _PROGRESS
     )
     neighbours = () if pattern == "*" else (await share_groups(target, lag=False)).groups
     listed = await QueueReader(target).listed(replace(found, groups=tuple(groups)), neighbours)
-    queues, gaps = list(listed.queues), await hidden_groups(target) + listed.gaps
+    queues = list(listed.queues)
+    gaps = await hidden_groups(target) + listed.gaps
     if sort is not _Order.NAME:
         queues.sort(key=lambda each: -((each.depth if sort is _Order.DEPTH else each.oldest_ms) or 0))
     session.show(QueueList(tuple(queues), gaps), lambda: list_view(queues), (each.name for each in queues))
@@ -157,7 +159,8 @@ async def list_queues(
 )
 async def describe(session: Invocation, queue: _Queue, *, observe: _Observe = OBSERVATION) -> None:
     """Show a queue's tasks in each partition, its settings, and its workers."""
-    target, observe_ms = session.target, parse_duration_ms(observe)
+    target = session.target
+    observe_ms = parse_duration_ms(observe)
     groups = await observed(session, [await share_group(target, queue)], observe_ms, _PROGRESS)
     (found,) = await QueueReader(target).read(groups, (await share_groups(target, lag=False)).groups)
     session.show(found, lambda: queue_view(found), [queue])
@@ -214,7 +217,8 @@ async def show_scheduled(
 
     These are the tasks with an ETA, a countdown or run_after, and the records of `send(after=...)`.
     """
-    delayed, choice = await _delay_topics(session, queue, topics), scheduled.TaskChoice(name=name)
+    delayed = await _delay_topics(session, queue, topics)
+    choice = scheduled.TaskChoice(name=name)
     reader = DelayTopics(session.target, only=choice.takes)
     found = await scheduled.list_scheduled(reader, delayed, choice, limit)
     session.show(found, lambda: scheduled_view(found.tasks, found.count), (each.id for each in found.tasks))
@@ -253,8 +257,10 @@ async def cancel(
         raise invalid(reason, "Pass ids or --task, or else --all. See `kraft queues scheduled`.")
     if everything and queue is None and not topics:
         raise invalid("--all needs --queue or --topic", "Pass --topic '*' for all topics.")
-    target, choice = session.target, scheduled.TaskChoice(frozenset(ids or ()), name)
-    reader, delayed = DelayTopics(target, only=choice.takes), await _delay_topics(session, queue, topics)
+    target = session.target
+    choice = scheduled.TaskChoice(frozenset(ids or ()), name)
+    reader = DelayTopics(target, only=choice.takes)
+    delayed = await _delay_topics(session, queue, topics)
     plan = session.previewed(await scheduled.plan_cancellation(reader, delayed, choice))
     session.warn(*plan.notes)
     if plan.tasks and session.proceeds(
@@ -298,10 +304,8 @@ async def create(
     dead_letter_topic: _DeadLetterTopic = None,
 ) -> None:
     """Create a queue, so that its tasks are counted even before a worker starts."""
-    goal, values = (
-        parse_goal(start, SystemClock().wall_ms()),
-        _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic),
-    )
+    goal = parse_goal(start, SystemClock().wall_ms())
+    values = _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic)
     plan = await changes.plan_queue(session.target, queue, topics, goal, values)
     await _apply(
         session, session.previewed(plan), "create", Impact.ADDS if not plan.opened_topic else Impact.ALTERS

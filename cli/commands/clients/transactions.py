@@ -172,7 +172,8 @@ async def abort(
         plan = session.previewed(
             await aborting.plan_hanging_abort(session.target, topic, partition, start_offset)
         )
-        name, view = f"{topic}-{partition}", [_hanging_table(plan)]
+        name = f"{topic}-{partition}"
+        view = [_hanging_table(plan)]
     else:
         raise invalid(
             "the options do not identify exactly one transaction",

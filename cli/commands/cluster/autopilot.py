@@ -108,7 +108,8 @@ def _view(status: AutopilotStatus, limit: int | None) -> Iterator[Block]:
 
 def _row(node: PilotedNode) -> tuple[Cell, ...]:
     disk = None if node.disk_used is None else Styled(f"{node.disk_used:.0%}", is_quantity=True)
-    state, vote = Styled(node.state, _STYLES.get(node.state, "")), None if node.vote == "none" else node.vote
+    state = Styled(node.state, _STYLES.get(node.state, ""))
+    vote = None if node.vote == "none" else node.vote
     return (
         node.node_id,
         state,

@@ -58,7 +58,8 @@ async def elect(
     if unclean and plan.possible:
         session.warn("an unclean election loses the records that the new leader lacks")
         session.warn(*await uploaded_records_at_stake(session.target, plan.possible))
-    action, execute = f"elect {counted(len(plan.possible), 'leader')}", not session.is_preview
+    action = f"elect {counted(len(plan.possible), 'leader')}"
+    execute = not session.is_preview
     if plan.possible and session.proceeds(action, Impact.DESTROYS if unclean else Impact.ALTERS):
         plan = await apply_elections(session.target, plan)
         session.done(f"elected {counted(len(plan.possible), 'leader')}")

@@ -25,7 +25,8 @@ def show_moves(session: Invocation, plan: DirectoryMoves, empty: str) -> None:
 
 async def execute_moves(session: Invocation, plan: DirectoryMoves, rate: int | None, *, wait: bool) -> None:
     """Unless this is a preview, start the moves and optionally follow them. Their throttle ends with them."""
-    target, subject = session.target, counted(len(plan.moves), "replica")
+    target = session.target
+    subject = counted(len(plan.moves), "replica")
     if not session.proceeds(f"move {subject}"):
         return
     earlier = await set_move_rate(target, plan.broker, str(rate)) if rate else None

@@ -148,7 +148,8 @@ async def move(
 
     Shows a preview unless --execute is given. After Ctrl-C, the moves continue in the broker.
     """
-    rate, choice = throttle_rate(throttle), ReplicaChoice(topics or (), partitions or (), source)
+    rate = throttle_rate(throttle)
+    choice = ReplicaChoice(topics or (), partitions or (), source)
     if cancel and (destination is not None or rate):
         raise invalid("--cancel moves nothing", "Leave out --to and --throttle.")
     if cancel:

@@ -173,7 +173,8 @@ async def apply(
 @noun.command("status", task="list the reassignments", examples=["kraft reassign status"])
 async def status(session: Invocation, topics: ChosenTopics = None) -> None:
     """Show the progress of each moving partition, and the throttles."""
-    found, throttles = await _ongoing(session, topics), await describe_throttles(session.target)
+    found = await _ongoing(session, topics)
+    throttles = await describe_throttles(session.target)
     document = {"moves": found.moves, "throttles": throttles, "gaps": found.gaps}
     session.show(document, lambda: status_view(found.moves, throttles), move_names(found.moves))
     session.warn(*found.gaps)
@@ -189,7 +190,8 @@ async def status(session: Invocation, topics: ChosenTopics = None) -> None:
 )
 async def wait_for_moves(session: Invocation, topics: ChosenTopics = None, throttle: Throttle = None) -> None:
     """Wait for the moves to finish, and remove their throttles. --throttle changes the rate first."""
-    rate, moves = throttle_rate(throttle), (await _ongoing(session, topics)).moves
+    rate = throttle_rate(throttle)
+    moves = (await _ongoing(session, topics)).moves
     if moves and rate is not None:
         session.warn(*await throttle_warnings(session.target, moves))
         proceeds = session.proceeds("change the throttle")

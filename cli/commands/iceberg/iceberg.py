@@ -43,7 +43,8 @@ async def status(session: Invocation) -> int:
 
     The exit status is 3 if a table has a problem or cannot keep up, or if its lag is unknown.
     """
-    found, now_ms = await list_tables(session.target), SystemClock().wall_ms()
+    found = await list_tables(session.target)
+    now_ms = SystemClock().wall_ms()
     session.show(found, lambda: _status_view(found, now_ms), (table.topic for table in found.tables))
     session.warn(*found.gaps)
     for table in found.tables:
@@ -101,7 +102,8 @@ async def flush(session: Invocation, topic: _Topic, wait: _Wait = "1m") -> None:
 
     Waits for open transactions too. The brokers also commit automatically, every iceberg.commit.interval.ms.
     """
-    patience, said = parse_duration_ms(wait) / 1000, set[str]()
+    patience = parse_duration_ms(wait) / 1000
+    said = set[str]()
     with session.progress("writing", unit="rows") as bar:
 
         def on_look(table: TableStatus) -> None:

@@ -373,7 +373,8 @@ async def reverse(
         own = other_cluster(session, "--source", source, source_config, session.target.address)
         login = await mirror_source(own.target)
     await old.connect()
-    reversal, there = Reversal(session.target, old.target, name, login), old.context.name
+    reversal = Reversal(session.target, old.target, name, login)
+    there = old.context.name
     plan = await reversal.plan()
     session.warn(*plan.warnings)
     names = [truncation.topic for truncation in plan.cuts]

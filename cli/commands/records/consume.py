@@ -187,8 +187,10 @@ def _refuse_stray_template(flags: dict[str, object]) -> None:
 async def _consume(
     session: Invocation, topics: list[str], query: RecordQuery, style: _Style, group: str | None, peek: bool
 ) -> int:
-    terminal, file = session.terminal, style.file
-    is_screen, output = terminal.is_screen and file is None, style.chosen_output(terminal, query)
+    terminal = session.terminal
+    file = style.file
+    is_screen = terminal.is_screen and file is None
+    output = style.chosen_output(terminal, query)
     if is_screen and output is RecordOutput.TABLE and not style.pretty:
         query = replace(query, max_text=SCREEN_TEXT)
     scan = await _prepare(session, [replace(query, topic=each) for each in topics], group, peek)

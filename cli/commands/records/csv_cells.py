@@ -44,7 +44,8 @@ class CellSplitter:
             raise invalid(
                 f"the row exceeds {format_size(self._limit)}", "Look for a quote that is not closed."
             )
-        position, end = 0, len(line.rstrip("\r"))
+        position = 0
+        end = len(line.rstrip("\r"))
         while position <= end:
             if self._quoted is None:
                 position = self._begin_cell(line, position, end)
@@ -52,7 +53,9 @@ class CellSplitter:
                 position = self._continue_quoted(self._quoted, line, position, end)
         if self._quoted is not None:
             return None
-        row, self._cells, self._row_length = self._cells, [], 0
+        row = self._cells
+        self._cells = []
+        self._row_length = 0
         return row
 
     def _begin_cell(self, line: str, position: int, end: int) -> int:

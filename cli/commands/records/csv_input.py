@@ -101,7 +101,8 @@ class CsvDrafts:
         return CellSplitter(delimiter, skips_spaces=has_spaces)
 
     def _checked_header(self, row: Sequence[Cell]) -> list[str]:
-        names, options = _stripped(row), self._options
+        names = _stripped(row)
+        options = self._options
         if options.is_guessed:
             _check_is_header(names)
         seen: set[str] = set()

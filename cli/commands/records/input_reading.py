@@ -105,7 +105,8 @@ async def _take_lines(
 
     if stream.position:
         stream.rewind()
-    splitter, number = LineSplitter(), 0
+    splitter = LineSplitter()
+    number = 0
     while True:
         chunk = await stream.read()
         lines = splitter.feed(chunk)

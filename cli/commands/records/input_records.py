@@ -72,7 +72,8 @@ class DraftMaker(msgspec.Struct):
             self.format = InputFormat.RECORDS if is_exported(line) else InputFormat.JSON
             self._is_guessed = True
         if self.format is InputFormat.AUTO:
-            self.format, self._is_guessed = _recognised(line, self.key_separator), True
+            self.format = _recognised(line, self.key_separator)
+            self._is_guessed = True
             if (
                 self.format is InputFormat.LINES
                 and not self.key_separator

@@ -84,7 +84,8 @@ class LineSplitter:
         lines = []
         if b"\n" in data:
             *lines, rest = bytes(self._rest).split(b"\n")
-            self._rest, self._has_line_feed = bytearray(rest), True
+            self._rest = bytearray(rest)
+            self._has_line_feed = True
         _check_length(self._rest, self._limit)
         if not chunk and (rest := bytes(self._rest).removesuffix(_END_OF_FILE)):
             lines += [rest] if self._has_line_feed else rest.splitlines()
@@ -94,7 +95,8 @@ class LineSplitter:
     def _transcoded(self, chunk: bytes) -> bytes:
         data = chunk
         if self._head is not None:
-            data = self._head = self._head + chunk
+            data = self._head + chunk
+            self._head = data
             if chunk and any(mark.startswith(data) for mark in _MARKS):
                 return b""
             self._head = None

@@ -127,7 +127,8 @@ def filter_of(
     keys: list[str] | None, values: list[str] | None, headers: list[str] | None, fields: list[str] | None
 ) -> RecordFilter:
     """The filter of the four options; raises OperationError."""
-    key, value = _single("--key", keys), _single("--value", values)
+    key = _single("--key", keys)
+    value = _single("--value", values)
     return RecordFilter(key, value, tuple(headers or ()), tuple(fields or ()))
 
 

@@ -90,7 +90,8 @@ class DataPrinter(RecordPrinter):
         self._problems = 0
 
     def _record(self, record: ReadRecord) -> str:
-        self._current = found = record.found
+        found = record.found
+        self._current = found
         if self._template is not None:
             return self._template.text(record, self._spelled)
         if record.stored.value is None and "value" not in self._raw:

@@ -207,7 +207,8 @@ async def produce(
     exclude({"--input array": form is InputFormat.ARRAY or None, "values": values})
     is_csv = _is_csv(form, file, values, separator, {"--delimiter": delimiter, "--infer-types": infers_types})
     flags = _flags_draft(key, headers or [], partition, timestamp, tombstone=tombstone)
-    split_at, key_path = _separator(form, separator), None if is_csv else _key_path(key_field)
+    split_at = _separator(form, separator)
+    key_path = None if is_csv else _key_path(key_field)
     encodings = (
         _Encoding(key_format, key_subject, None, key_message),
         _Encoding(value_format, subject, version, message),

@@ -33,7 +33,8 @@ class RecordSink:
         self.encoded = [part for part, each in (("key", keys), ("value", values)) if each.translates]
         """The parts of a record whose stored bytes differ from the input."""
         self._session = session
-        self.keys, self.values = keys, values
+        self.keys = keys
+        self.values = values
         self._is_plain = not (keys.checks or values.checks)
         self._is_registered = keys.is_registered and values.is_registered
         self._may_delete = False
@@ -76,7 +77,8 @@ class RecordSink:
         # The schema in an exported header is not that of newly encoded bytes.
         is_stale = {KEY_ID_HEADER: self.keys.has_prefix, VALUE_ID_HEADER: self.values.has_prefix}
         headers = tuple(each for each in draft.headers if not is_stale.get(each[0]))
-        key, value = self.keys.encode(draft.key, "key"), self.values.encode(draft.value)
+        key = self.keys.encode(draft.key, "key")
+        value = self.values.encode(draft.value)
         return replace(draft, key=key, value=value, headers=headers)
 
     async def _register(self) -> None:

@@ -26,14 +26,13 @@ class TopicWithGroups(TopicDetail, frozen=True, kw_only=True):
 
 async def with_groups(session: Invocation, topic: TopicDetail, observe_ms: int) -> TopicWithGroups:
     """Add the groups. A failure to list the groups is a gap."""
-    name, groups = topic.summary.name, list[GroupDetails]()
+    name = topic.summary.name
+    groups = list[GroupDetails]()
     try:
         listed = await list_groups(session.target, topics=await require_topics(session.target, [name]))
         own = [within_topic(each, name) for each in listed.groups if name in each.topics]
-        groups, gaps = (
-            await observed(session, own, observe_ms),
-            await hidden_groups(session.target) + listed.gaps,
-        )
+        groups = await observed(session, own, observe_ms)
+        gaps = await hidden_groups(session.target) + listed.gaps
     except OperationError as error:
         gaps = (f"the groups are unknown: {error.reason}",)
     described = TopicWithGroups(*astuple(topic), groups=tuple(groups))

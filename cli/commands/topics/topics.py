@@ -152,7 +152,8 @@ async def describe(session: Invocation, name: _Topics, *, observe: Observe = OBS
     The topic's groups follow, with their lag. Piped output omits offsets, sizes and groups, unless --output
     is given.
     """
-    observe_ms, names = parse_duration_ms(observe), await TOPICS.expand(session, name)
+    observe_ms = parse_duration_ms(observe)
+    names = await TOPICS.expand(session, name)
     if names == name[:1]:
         await _describe(session, names[0], observe_ms)
     else:
@@ -166,7 +167,8 @@ async def _describe(session: Invocation, name: str, observe_ms: int) -> None:
     if session.is_plain_pipe or session.output is OutputFormat.NAME:
         session.show(topic, lambda: topic_lines(topic), [name])
     else:
-        topic = read = await with_groups(session, topic, observe_ms)
+        topic = await with_groups(session, topic, observe_ms)
+        read = topic
         session.show(read, lambda: [*topic_page(read), *groups_section(read)])
     session.warn(*topic.gaps)
 
@@ -196,7 +198,8 @@ async def create(
     from kraft.admin.operations.configs.retention import tiny_values
     from kraft.admin.operations.topics import changes
 
-    configs, names = assignments(config, "--config"), list(dict.fromkeys(name))
+    configs = assignments(config, "--config")
+    names = list(dict.fromkeys(name))
 
     async def create_one(part: Invocation, name: str) -> None:
         topic = await changes.create_topic(

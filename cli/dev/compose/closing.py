@@ -78,7 +78,8 @@ class _Trial:
 
     def add_node(self, node: ServiceNode) -> list[Listener]:
         """Try the node and its listeners for clients; returns all listeners."""
-        problems, listeners = list(node.problems), []
+        problems = list(node.problems)
+        listeners = []
         try:
             if not problems:
                 listeners = listeners_of(node)
@@ -109,7 +110,8 @@ class _Trial:
         if listener.protocol.uses_sasl:  # has no effect there, and is a default of Bitnami's image
             settings.pop("ssl.client.auth", None)
         settings |= listener_settings(alone)
-        config, warnings = config_of(node, settings), list[str]()
+        config = config_of(node, settings)
+        warnings = list[str]()
         NodeTls(config, warnings.append)
         if listener.protocol.uses_sasl:
             self._check_provider(node, listener.name)

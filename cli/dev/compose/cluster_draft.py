@@ -73,7 +73,8 @@ class ClusterDraft:
             self._claim_ports(node_id, node, listeners[node_id])
 
     def _claim_ports(self, node_id: int, node: ServiceNode, listeners: list[Listener]) -> None:
-        clients = self._listeners[node_id] = []
+        clients: list[Listener] = []
+        self._listeners[node_id] = clients
         for listener in (each for each in listeners if not each.is_secured_controller):
             port = None if listener.published is None else self._ports.claim(listener.published, node.name)
             if not listener.is_for_controllers:
@@ -120,9 +121,11 @@ class ClusterDraft:
         """`is_applied` says that `--apply` will change this cluster."""
         has_work = is_applied or bool(self._topics or self._compatibility)
         admin_listener = self._plain_listener() if self._allows_anonymous() else None
-        login_file = password = None
+        login_file = None
+        password = None
         if has_work and admin_listener is None:
-            admin_listener, password = _OWN_LISTENER, secrets.token_hex(16)
+            admin_listener = _OWN_LISTENER
+            password = secrets.token_hex(16)
             login_file = directory / f"{self._first_broker.name}.files" / "dev.properties"
             _write_login(login_file, password)
         placed = {node_id: self._placed_listeners(node_id, password) for node_id in self.cluster.nodes}
@@ -171,7 +174,8 @@ class ClusterDraft:
 
     def _placed_listeners(self, node_id: int, password: str | None) -> list[Listener]:
         """The client listeners, each with its port on this machine. With `password`, dev's own is added."""
-        listeners, name = list(self._listeners[node_id]), self.cluster.nodes[node_id].name
+        listeners = list(self._listeners[node_id])
+        name = self.cluster.nodes[node_id].name
         if password and listeners:
             anywhere = listeners[0].advertised._replace(host=HOST, port=0)
             listeners.append(Listener(_OWN_LISTENER, SecurityProtocol.SASL_PLAINTEXT, anywhere, None))

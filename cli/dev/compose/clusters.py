@@ -52,10 +52,12 @@ def form_clusters(nodes: Sequence[ServiceNode], zookeepers: Sequence[Service]) -
     services = [*(each.service for each in nodes), *zookeepers]
     groups: list[tuple[set[str], set[str]]] = []
     for node in nodes:
-        places, names = set(_meeting_places(node, services)), {node.name}
+        places = set(_meeting_places(node, services))
+        names = {node.name}
         for group in [each for each in groups if each[0] & places]:
             groups.remove(group)
-            places, names = places | group[0], names | group[1]
+            places = places | group[0]
+            names = names | group[1]
         groups.append((places, names))
     members = [[each for each in nodes if each.name in names] for _, names in groups]
     return [_cluster(each) for each in sorted(members, key=lambda each: nodes.index(each[0]))]

@@ -41,7 +41,8 @@ def twins_of(
     twins = Twins([], {}, [])
     for original in originals or [each for each in reachable if each.published is not None]:
         name = f"{CONTAINER_LISTENER}_{original.name}"
-        before, after = listener_key_name(original.name, ""), listener_key_name(name, "")
+        before = listener_key_name(original.name, "")
+        after = listener_key_name(name, "")
         own = {after + key.removeprefix(before): it for key, it in settings.items() if key.startswith(before)}
         if (sasl := logins.get(original.name)) and sasl.unsigned:
             twins.kept_local.append(original.name)

@@ -62,7 +62,8 @@ class HttpService(NamedTuple):
 
 def read_http_service(known: KnownService) -> HttpService:
     """The service's port, cluster and settings."""
-    service, variables = known.service, known.variables
+    service = known.service
+    variables = known.variables
 
     def variable(*names: str) -> str:
         return next(filter(None, (variables.get(_PREFIXES[known.kind] + it) for it in names)), "")
@@ -71,7 +72,8 @@ def read_http_service(known: KnownService) -> HttpService:
     plain_ports = [int(each) for each in re.findall(r"(?i)\bhttp://[^,]*:(\d{1,5})\b", listeners)]
     ports = plain_ports or [int(each) for each in re.findall(r":(\d{1,5})\b", listeners)]
     published = [each for port in ports for each in service.published(port)]
-    method, logins = variable("AUTHENTICATION_METHOD").upper() or "NONE", ""
+    method = variable("AUTHENTICATION_METHOD").upper() or "NONE"
+    logins = ""
     unknown = [
         it for it, text in variables.items() if UNKNOWN in text and it.startswith(_PREFIXES[known.kind])
     ]
@@ -84,7 +86,8 @@ def read_http_service(known: KnownService) -> HttpService:
         obstacle = "it has a Java plugin."
     elif method == "BASIC" and known.kind is Kind.REGISTRY:
         try:
-            obstacle, logins = "", registry_users(service, variables)
+            obstacle = ""
+            logins = registry_users(service, variables)
         except ValueError as error:
             obstacle = f"{str(error).rstrip('.')}."
     else:

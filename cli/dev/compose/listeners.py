@@ -95,7 +95,8 @@ def listeners_of(node: ServiceNode) -> list[Listener]:
     protocols = parse_protocols(text_of(node.given, "listener.security.protocol.map"))
     listeners = []
     for name, address in bound.items():
-        public, ports = advertised.get(name, address), node.service.published(address.port)
+        public = advertised.get(name, address)
+        ports = node.service.published(address.port)
         protocol = protocol_of(name, protocols)
         listener = Listener(
             name,

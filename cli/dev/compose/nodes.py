@@ -70,7 +70,8 @@ def read_node(
     known: KnownService, others: Sequence[KnownService], directory: Path, overrides: Mapping[str, Setting]
 ) -> ServiceNode:
     """Copy the service's files below `directory`, and read its settings. `overrides` are those of `--set`."""
-    service, start = known.service, known.script.start
+    service = known.service
+    start = known.script.start
     node = ServiceNode(service, ContainerFiles(service, directory, known.script.files))
     if service.replicas != "1":
         node.problems.append(f"it has {service.replicas} replicas. Give each broker a service of its own.")

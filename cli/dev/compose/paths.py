@@ -64,7 +64,8 @@ def with_own_paths(given: Mapping[str, Setting], files: ContainerFiles) -> dict[
 
 
 def _own_text(key: str, setting: Setting, files: ContainerFiles) -> str:
-    text, origin = setting.text.strip(), setting.origin
+    text = setting.text.strip()
+    origin = setting.origin
     if key == JAAS_FILE:
         return str(_jaas_file(text, origin, files))
     if key == KRB5_FILE:

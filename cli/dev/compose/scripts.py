@@ -153,7 +153,8 @@ def _topic(flags: Mapping[str, list[str]]) -> FirstTopic:
 
 
 def _users(flags: Mapping[str, list[str]]) -> Iterator[InitialUser]:
-    name, entries = _last(flags, "user") or _last(flags, "entity-name"), _last(flags, "add-config")
+    name = _last(flags, "user") or _last(flags, "entity-name")
+    entries = _last(flags, "add-config")
     if _SCRAM_ENTRY.sub("", entries).strip(", "):
         raise ValueError("more than passwords")
     for mechanism, options in _SCRAM_ENTRY.findall(entries):

@@ -49,7 +49,8 @@ _SCRIPT_OF_IMAGE: Final = re.compile(
 
 def unread_commands(known: KnownService) -> Iterator[str]:
     """The steps of the build, and the commands up to the start of the server."""
-    service, script = known.service, known.script
+    service = known.service
+    script = known.script
     yield from service.built.unread
     for step in service.built.steps:
         for command in commands_of(service, ["sh", "-c", step]):
@@ -84,7 +85,8 @@ def _is_expected(service: Service, path: str, others: Sequence[KnownService]) ->
     """Whether a file is mounted by its name, is unreadable, or lies where another service may write it."""
     if (point := mount_point(service, path)) is None:
         return False
-    mount, origin = mount_of(service, path), service.origins.get(point)
+    mount = mount_of(service, path)
+    origin = service.origins.get(point)
     if point == path or (mount is not None and posixpath.lexists(mount)):
         return True
     writers = (each.service for each in others if each.kind not in {Kind.NODE, Kind.ZOOKEEPER})

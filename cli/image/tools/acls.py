@@ -40,7 +40,8 @@ class Resource(NamedTuple):
         return is_named and self.pattern in ("any", acl.pattern)
 
     def __str__(self) -> str:
-        kind, pattern = _constant(self.type), _constant(self.pattern)
+        kind = _constant(self.type)
+        pattern = _constant(self.pattern)
         return f"ResourcePattern(resourceType={kind}, name={self.name}, patternType={pattern})"
 
 

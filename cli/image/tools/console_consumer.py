@@ -138,7 +138,8 @@ async def _print_records(
 ) -> None:
     now = asyncio.get_running_loop().time
     patience = math.inf if options.timeout_ms < 0 else options.timeout_ms / 1000
-    count, deadline = 0, now() + patience
+    count = 0
+    deadline = now() + patience
     timestamp_types: dict[str, str] = {}
     try:
         while count != options.max_messages and now() < deadline:
@@ -159,7 +160,8 @@ async def _print_records(
                     complain(reason)
             if records:
                 sys.stdout.buffer.flush()
-                count, deadline = count + len(records), now() + patience
+                count = count + len(records)
+                deadline = now() + patience
     finally:
         print(f"Processed a total of {count} messages", file=sys.stderr)
 

@@ -85,7 +85,9 @@ class LineReader:
     def draft_of(self, line: bytes) -> RecordDraft:
         """The record of the next line. Raises OperationError."""
         self._number += 1
-        headers, key, rest = None, None, line.removesuffix(b"\r")
+        headers = None
+        key = None
+        rest = line.removesuffix(b"\r")
         if "parse.headers" in self._switches:
             headers, rest = self._split(rest, "headers.delimiter")
         if "parse.key" in self._switches:

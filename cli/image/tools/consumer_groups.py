@@ -98,7 +98,8 @@ def _list(groups: Sequence[GroupDetails], options: argparse.Namespace) -> None:
         for each in groups:
             print(each.group_id)
         return
-    states, types = _words(options.state), _words(options.type)
+    states = _words(options.state)
+    types = _words(options.type)
     rows = [
         {"GROUP": each.group_id, "TYPE": each.type.capitalize(), "STATE": each.state}
         for each in groups

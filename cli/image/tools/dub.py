@@ -46,7 +46,9 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
     add = parser.add_subparsers(dest="command", required=True).add_parser
     add("ensure").add_argument("names", nargs=1)
     add("ensure-atleast-one").add_argument("names", nargs="+")
-    path, path_wait, wait = add("path"), add("path-wait"), add("wait")
+    path = add("path")
+    path_wait = add("path-wait")
+    wait = add("wait")
     path.add_argument("path")
     path.add_argument("access", choices=_ACCESS)
     path_wait.add_argument("path")

@@ -39,7 +39,8 @@ def main(arguments: list[str]) -> int:
     parser.refuse_beside(options, "topic-partitions", ("topic", "partitions"))
 
     async def work(target: Target) -> None:
-        rules, topics = _rules(options), await fetch_topics(target)
+        rules = _rules(options)
+        topics = await fetch_topics(target)
         chosen = [
             (topic.name, each.index)
             for topic in topics

@@ -57,7 +57,8 @@ async def describe(target: Target, names: Sequence[str], options: argparse.Names
 
 
 async def _offsets(target: Target, group: GroupDetails, *, is_verbose: bool) -> str:
-    name, epochs = group.group_id, {}
+    name = group.group_id
+    epochs = {}
     if is_verbose:
         stored = await fetch_offsets(Coordinators(target, CoordinatorType.GROUP), {name: group.type})
         epochs = {key: each.leader_epoch for key, each in stored.require(name).items()}

@@ -33,7 +33,8 @@ def main(arguments: list[str]) -> int:
 
 
 async def _elect(target: Target, options: argparse.Namespace) -> int:
-    kind, unclean = options.election_type, options.election_type == "UNCLEAN"
+    kind = options.election_type
+    unclean = options.election_type == "UNCLEAN"
     named = [] if options.topic is None else [ListedPartition(options.topic, options.partition)]
     if options.path_to_json_file:
         named = read_partitions(options.path_to_json_file, ListedPartition)

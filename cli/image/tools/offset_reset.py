@@ -78,7 +78,8 @@ async def reset(target: Target, names: Sequence[str], options: argparse.Namespac
 
 
 async def _plan(target: Target, name: str, options: argparse.Namespace) -> ResetPlan | None:
-    group, goal = await find_group(target, name), _goal(name, options)
+    group = await find_group(target, name)
+    goal = _goal(name, options)
     if group and group.is_active:
         print(
             f"\nError: Assignments can only be reset if the group '{name}' is inactive, "

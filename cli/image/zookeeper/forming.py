@@ -59,7 +59,8 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     start, address = _reachable(start, alone, meeting)
     for_tools = _plain_address(start, alone.network)
     if reason := "" if stored else _reason_to_stay_alone(node, start, draft, address, has_data=has_data):
-        own_address, config = alone.network.advertised_node_listener, alone
+        own_address = alone.network.advertised_node_listener
+        config = alone
         own = Broker(own_address, alone.node_id, draft, reason, for_tools=for_tools)
         seat = meeting.take_seat(own, draft, is_new=is_new)
     else:
@@ -146,9 +147,11 @@ def _reachable(start: Start, alone: NodeConfig, meeting: Meeting) -> tuple[Start
     network = alone.network
     if "node.listener" not in start.given or start.given["node.listener"].origin != DEFAULT_ORIGIN:
         return start, network.advertised_node_listener
-    listeners, advertised = dict(network.listeners), dict(network.advertised_listeners)
+    listeners = dict(network.listeners)
+    advertised = dict(network.advertised_listeners)
     name = inter_broker_name(start.given, listeners)
-    bound, host = listeners[name], advertised[name].host
+    bound = listeners[name]
+    host = advertised[name].host
     if not is_own_host(host):
         own_host = meeting.session.own_host if meeting.session else socket.gethostname()
         host = own_host if bound.is_wildcard else bound.host

@@ -63,7 +63,8 @@ class Meeting:
         self._has_records = has_records
         self._serves_since: float | None = None
         self._servers, self._chroot = parse_connect(connect)
-        self._root, self._old_claim = root_of(self._chroot), root_of(self._chroot, "/kraft-node")
+        self._root = root_of(self._chroot)
+        self._old_claim = root_of(self._chroot, "/kraft-node")
         self._token = secrets.token_hex(8)
         self._has_left = threading.Event()
         self._is_first = False
@@ -166,7 +167,8 @@ class Meeting:
 
     def _wait_for_seat(self, session: Session, own: Broker, draft: Seat | None) -> Seat:
         """Raises ConfigError, OSError."""
-        report_at, fail_at = time.monotonic() + _REPORT_AFTER, inf
+        report_at = time.monotonic() + _REPORT_AFTER
+        fail_at = inf
         founds_at = time.monotonic() + _FOUNDING_SECONDS
         while isinstance(outcome := self._decide(session, own, draft, founds_at), Wait):
             now = time.monotonic()
@@ -186,7 +188,8 @@ class Meeting:
             reason = "a broker of Apache Kafka or of an older image runs. Give all brokers the same image"
             return Wait(reason, is_conflict=True)
         session.create(self._root, msgspec.json.encode(Roll()), is_ephemeral=False)
-        lock, entry = f"{self._root}/{_LOCK}", f"{self._root}/{self._token}"
+        lock = f"{self._root}/{_LOCK}"
+        entry = f"{self._root}/{self._token}"
         deadline = time.monotonic() + _REPORT_AFTER
         while not session.create(lock, is_ephemeral=True):
             if time.monotonic() > deadline:

@@ -85,7 +85,8 @@ class Session:
         peer = Address(*self._socket.getpeername()[:2])
         self.is_local: bool = peer.host == self.own_host
         """Whether ZooKeeper has this machine's address, as on the host's network."""
-        threads, silent = _OneConnection(self._socket), logging.Logger(__name__, logging.CRITICAL)
+        threads = _OneConnection(self._socket)
+        silent = logging.Logger(__name__, logging.CRITICAL)
         self._client = KazooClient(
             str(peer), self._timeout, handler=threads, connection_retry={"max_tries": 1}, logger=silent
         )

@@ -88,15 +88,20 @@ def folded(text: str, width: int) -> Iterator[str]:
     """Split text for `painted` into lines of at most `width` cells. A colour continues in the next line."""
     width = max(2, width)
     for whole in text.replace("\t", "    ").split("\n"):
-        current, colour, room = "", "", width
+        current = ""
+        colour = ""
+        room = width
         for index, part in enumerate(STYLE_SEQUENCE.split(whole)):
             if index % 2:
-                current, colour = current + part, part
+                current = current + part
+                colour = part
                 continue
             for character in part:
                 size = get_character_cell_size(character)
                 if size > room:
                     yield current
-                    current, room = colour, width
-                current, room = current + character, room - size
+                    current = colour
+                    room = width
+                current = current + character
+                room = room - size
         yield current

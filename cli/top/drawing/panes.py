@@ -94,7 +94,8 @@ class TablePane[T](Pane):
     def update(self, items: Sequence[T]) -> None:
         """Replace the items. The caller must not change the sequence afterwards."""
         if items is not self._items:
-            self._items, self._texts = items, []
+            self._items = items
+            self._texts = []
             self._arrange()
 
     def filter(self, words: str) -> None:
@@ -205,7 +206,8 @@ class TextPane(Pane):
         if self.words:
             matches = matcher(self.words)
             shown = [each for each in shown if matches(_plain(each))]
-        self.page, self._length = height, len(shown)
+        self.page = height
+        self._length = len(shown)
         last_page = max(0, len(shown) - height)
         self._top = last_page if self.follows_end else min(self._top, last_page)
         visible = shown[self._top : self._top + height]

@@ -50,7 +50,8 @@ class ConfigsView(TableView[DescribedConfig]):
 
     def actions(self) -> Iterator[KeyAction]:
         """Set or unset the selected key."""
-        go, config = self.navigator, self.pane.selected
+        go = self.navigator
+        config = self.pane.selected
         if config is None or config.read_only:
             return
         resource = f"--{self._scope} {shlex.quote(self._name)}"

@@ -47,7 +47,8 @@ class DashboardView(TextView):
         cluster = self.navigator.cluster
         if cluster is None:
             return paragraph("Loading…", width, "dim")
-        overview, rows = cluster.overview, max(3, height // 6)
+        overview = cluster.overview
+        rows = max(3, height // 6)
         self.gaps = () if overview.symptoms else (*overview.gaps, *overview.hidden, *cluster.gaps)
         sections = (
             [
@@ -66,7 +67,8 @@ class DashboardView(TextView):
 
     def _brokers(self, cluster: ClusterView, width: int, rows: int) -> list[Strip]:
         """All brokers, or of many brokers the ailing and the busiest ones."""
-        brokers, columns = cluster.overview.brokers, node_columns(self.navigator)
+        brokers = cluster.overview.brokers
+        columns = node_columns(self.navigator)
         if len(brokers) <= max(_ALWAYS_LISTED, 2 * rows):
             return table_lines(columns, brokers, width)
 
@@ -81,7 +83,8 @@ class DashboardView(TextView):
         return table_lines(columns, ranked[:rows], width) + more
 
     def _rankings(self, width: int, rows: int) -> list[Strip]:
-        watcher, half = self.navigator.watcher, (width - _GUTTER) // 2
+        watcher = self.navigator.watcher
+        half = (width - _GUTTER) // 2
         own = (each for each in watcher.topics.topics if not each.internal)
         topics = nlargest(rows, own, key=lambda each: current_rate(watcher.traffic, each) or 0)
         groups = nlargest(
@@ -110,7 +113,8 @@ def _backup(cluster: ClusterView, width: int) -> list[Strip]:
 
 
 def _traffic(cluster: ClusterView, width: int, height: int) -> list[Strip]:
-    records = volume = count(None)
+    records = count(None)
+    volume = records
     if cluster.rates and (latest := cluster.rates[-1]).time_ms == cluster.measured_ms and not cluster.error:
         records = bound(">=", count(latest.records_per_second), latest.lacks_records)
         volume = bound(">=", size(latest.bytes_per_second), latest.lacks_bytes)

@@ -34,7 +34,8 @@ class DoctorView(TableView[Finding]):
     async def load(self) -> None:
         """Examine the cluster."""
         report = await examine_cluster(self.navigator.target, history=self.navigator.watcher.stalls)
-        self.loaded, self.gaps = report.findings, report.gaps
+        self.loaded = report.findings
+        self.gaps = report.gaps
         self.empty = "No findings, but some checks are incomplete." if report.gaps else DoctorView.empty
 
     def details(self, finding: Finding, width: int) -> list[Strip]:

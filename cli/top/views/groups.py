@@ -79,7 +79,8 @@ class GroupsView(TableView[GroupDetails]):
 
     def items(self) -> Sequence[GroupDetails] | None:
         """The watcher's groups."""
-        cluster, listed = self.navigator.cluster, self.navigator.watcher.groups
+        cluster = self.navigator.cluster
+        listed = self.navigator.watcher.groups
         if cluster is None or cluster.measured_ms is None:
             self.gaps = cluster.gaps if cluster else ()
             return None
@@ -131,7 +132,8 @@ class LagView(TableView[PartitionLag]):
     async def load(self) -> None:
         """Describe the group."""
         group = await self.navigator.watcher.describe_group(self._group)
-        self.loaded, self.gaps = group.offsets, group.gaps
+        self.loaded = group.offsets
+        self.gaps = group.gaps
         self._clients = {each.member_id: each.instance_id or each.client_id for each in group.members}
         self._totals = {
             "state": state_cell(group),
@@ -151,9 +153,11 @@ class LagView(TableView[PartitionLag]):
 
     def actions(self) -> Iterator[KeyAction]:
         """Show the unread records, and reset."""
-        go, name = self.navigator, self._group
+        go = self.navigator
+        name = self._group
         if row := self.pane.selected:
-            topic, index = row.topic, row.partition
+            topic = row.topic
+            index = row.partition
             unread = f"partition={index} from={row.position or 'beginning'}"
             yield KeyAction("enter", "unread messages", lambda: go.push(MessagesView(go, topic, unread)))
             yield KeyAction("r", "reset group", lambda: _propose_reset(go, name, None))
@@ -177,7 +181,8 @@ class MembersView(TableView[GroupMember]):
     async def load(self) -> None:
         """Describe the group."""
         group = await describe_group(self.navigator.target, self._group)
-        self.loaded, self.gaps = group.members, group.gaps
+        self.loaded = group.members
+        self.gaps = group.gaps
 
     def actions(self) -> Iterator[KeyAction]:
         """Remove a member."""

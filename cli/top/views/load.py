@@ -93,7 +93,8 @@ class LoadView(TableView[LoadRow]):
         await target.open()
         brokers = sorted(target.cluster.brokers)
         asked = await describe_loads(target, brokers)
-        self.loaded, self.gaps = [LoadRow(each, asked.responses.get(each)) for each in brokers], asked.gaps
+        self.loaded = [LoadRow(each, asked.responses.get(each)) for each in brokers]
+        self.gaps = asked.gaps
 
     def summary(self, width: int) -> list[Strip]:
         """The meaning of the columns."""

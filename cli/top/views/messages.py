@@ -58,9 +58,11 @@ class MessagesView(TableView[FoundRecord]):
 
     async def load(self) -> None:
         """Search for one page, or tail until cancelled."""
-        cursor, self._resume_at = self._resume_at, None
+        cursor = self._resume_at
+        self._resume_at = None
         rows = list(self.loaded or ()) if cursor else []
-        self._step, self._is_complete = None, False
+        self._step = None
+        self._is_complete = False
         self.keeps_position = self._is_tailing or cursor is not None
         query = replace(self._search.query(self._topic), max_text=_ROW_TEXT, limit=PAGE, cursor=cursor)
         self._order = "newest first" if query.newest_first else "oldest first"
@@ -74,10 +76,13 @@ class MessagesView(TableView[FoundRecord]):
                     rows = [*rows, *step.records][-MAX_ROWS:]
                 if rows or not self.loaded or step.following:  # a reload keeps the old rows meanwhile
                     self.loaded = rows
-                self.gaps, self._step, self.problem = step.notes, step, ""
+                self.gaps = step.notes
+                self._step = step
+                self.problem = ""
                 self.empty = "No record yet."
                 self.navigator.changed()
-        self.loaded, self._is_complete = rows, True
+        self.loaded = rows
+        self._is_complete = True
         self.empty = "No record matches." if self._search.text else "The topic has no records."
 
     def sync(self) -> None:
@@ -118,7 +123,10 @@ class MessagesView(TableView[FoundRecord]):
 
     def actions(self) -> Iterator[KeyAction]:
         """Open, find, tail, replay, save and produce."""
-        go, topic, search, record = self.navigator, self._topic, self._search, self.pane.selected
+        go = self.navigator
+        topic = self._topic
+        search = self._search
+        record = self.pane.selected
         if record:
             yield KeyAction("enter", "open", lambda: go.push(RecordView(go, record, search)))
         yield KeyAction("/", "find", self.ask_filter)
@@ -137,18 +145,23 @@ class MessagesView(TableView[FoundRecord]):
         yield KeyAction("p", "produce", lambda: go.propose(draft("produce", topic), advice))
 
     def _find(self, text: str) -> None:
-        self._search, self.loaded, self._step, self._resume_at = SearchWords(text), None, None, None
+        self._search = SearchWords(text)
+        self.loaded = None
+        self._step = None
+        self._resume_at = None
         self._is_complete = False
         self.pane.update(())
         self.navigator.reload()
 
     def _toggle_tail(self) -> None:
-        self._is_tailing = self.pane.follows_top = not self._is_tailing
+        self._is_tailing = not self._is_tailing
+        self.pane.follows_top = self._is_tailing
         if self._is_tailing or not self.loaded:
             self._find(self._search.text)
         else:
             self.navigator.stop_loading()
-            self._step, self._is_complete = None, True
+            self._step = None
+            self._is_complete = True
 
     def _more(self) -> None:
         self._resume_at = self._step.cursor if self._step else None

@@ -50,7 +50,8 @@ class MirrorsView(TableView[MirrorStatus]):
     async def load(self) -> None:
         """Describe the mirrors."""
         listed = await list_mirrors(self.navigator.target)
-        self.loaded, self.gaps = listed.mirrors, listed.gaps
+        self.loaded = listed.mirrors
+        self.gaps = listed.gaps
 
     def details(self, mirror: MirrorStatus, width: int) -> list[Strip]:
         """The first problems."""
@@ -92,8 +93,10 @@ class MirrorView(TableView[MirroredTopic]):
 
     async def load(self) -> None:
         """Describe the mirror."""
-        mirror = self._mirror = await describe_mirror(self.navigator.target, self._name)
-        self.loaded, self.gaps = mirror.topics, mirror.gaps
+        mirror = await describe_mirror(self.navigator.target, self._name)
+        self._mirror = mirror
+        self.loaded = mirror.topics
+        self.gaps = mirror.gaps
         self._problems = {None: [], **{topic.name: [] for topic in mirror.topics}}
         for problem in mirror.problems:
             self._problems.get(problem.topic, self._problems[None]).append(problem)

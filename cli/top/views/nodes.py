@@ -96,7 +96,8 @@ class NodesView(TableView[NodeOverview]):
 
     def actions(self) -> Iterator[KeyAction]:
         """Inspect or drain a broker."""
-        go, node = self.navigator, self.pane.selected
+        go = self.navigator
+        node = self.pane.selected
         if node and "broker" in node.roles:
             name = str(node.node_id)
             yield KeyAction("enter", "configs", lambda: go.push(ConfigsView(go, ConfigScope.BROKER, name)))

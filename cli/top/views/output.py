@@ -36,11 +36,13 @@ class OutputView(TextView):
 
     async def load(self) -> None:
         """Pass on the command's output and questions until the command ends."""
-        growths = written = 0
+        growths = 0
+        written = 0
         while not self.status.done():
             await asyncio.wait([self.status], timeout=_POLL_INTERVAL)
             if written < self.terminal.transcript.written:
-                growths, written = growths + 1, self.terminal.transcript.written
+                growths = growths + 1
+                written = self.terminal.transcript.written
                 self.pane.follows_end |= growths == _STREAMING_AFTER
             if self.navigator.input is None and (question := self.terminal.take_question()):
                 self.navigator.input = InputLine(
@@ -62,7 +64,9 @@ class OutputView(TextView):
 
     def actions(self) -> Iterator[KeyAction]:
         """Interrupt the command, execute a preview, or edit the command."""
-        go, words, end = self.navigator, self._words, self._flags_end
+        go = self.navigator
+        words = self._words
+        end = self._flags_end
         if not self.status.done():
             yield KeyAction("escape", "interrupt", self.terminal.interrupt)
             return

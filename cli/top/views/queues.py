@@ -67,7 +67,8 @@ class QueuesView(TableView[QueueDetails]):
 
     def items(self) -> Sequence[QueueDetails] | None:
         """The watcher's queues."""
-        cluster, listed = self.navigator.cluster, self.navigator.watcher.queues
+        cluster = self.navigator.cluster
+        listed = self.navigator.watcher.queues
         if cluster is None or cluster.measured_ms is None:
             self.gaps = cluster.gaps if cluster else ()
             return None
@@ -106,8 +107,10 @@ class QueueView(TableView[QueuePartition]):
 
     async def load(self) -> None:
         """Describe the queue."""
-        queue = self._queue = await self.navigator.watcher.describe_queue(self._name)
-        self.loaded, self.gaps = queue.partitions, queue.gaps
+        queue = await self.navigator.watcher.describe_queue(self._name)
+        self._queue = queue
+        self.loaded = queue.partitions
+        self.gaps = queue.gaps
 
     def summary(self, width: int) -> list[Strip]:
         """The totals, and the chart of the depth."""
@@ -122,7 +125,8 @@ class QueueView(TableView[QueuePartition]):
         """Show the oldest tasks, and change the queue."""
         go = self.navigator
         if row := self.pane.selected:
-            topic, oldest = row.topic, f"partition={row.partition} from={row.start_offset or 'beginning'}"
+            topic = row.topic
+            oldest = f"partition={row.partition} from={row.start_offset or 'beginning'}"
             yield KeyAction("enter", "oldest tasks", lambda: go.push(MessagesView(go, topic, oldest)))
         if self._queue is not None:
             yield from _actions(go, self._queue)
@@ -143,7 +147,8 @@ def _actions(go: Navigator, queue: QueueDetails) -> Iterator[KeyAction]:
     name = literal(queue.name)
     yield KeyAction("w", "workers", lambda: go.push(MembersView(go, queue.name)))
     if (dlq := queue.dead_letters) is not None:
-        topic, own = dlq.name, shlex.quote(f"header={GROUP_HEADER}={queue.name}") * dlq.is_shared
+        topic = dlq.name
+        own = shlex.quote(f"header={GROUP_HEADER}={queue.name}") * dlq.is_shared
         yield KeyAction("d", "dead letters", lambda: go.push(MessagesView(go, topic, own)))
         yield KeyAction("r", "replay", lambda: go.run(draft("queues replay", name)))
     yield KeyAction("e", "edit", lambda: go.propose(draft("queues alter", name), _SETTINGS_ADVICE))

@@ -44,7 +44,8 @@ class RecordView(TextView):
 
     async def load(self) -> None:
         """Read the whole record."""
-        cut, query = self._record, self._search.query(self._record.topic)
+        cut = self._record
+        query = self._search.query(self._record.topic)
         self._record = await read_record(
             self.navigator.target,
             cut.topic,
@@ -58,7 +59,8 @@ class RecordView(TextView):
     def draw(self, width: int, height: int) -> list[Strip]:
         """Long lines are folded."""
         if width != self._drawn_width:
-            self.pane.content, self._drawn_width = list(_record_lines(self._record, width)), width
+            self.pane.content = list(_record_lines(self._record, width))
+            self._drawn_width = width
         return super().draw(width, height)
 
     def actions(self) -> Iterator[KeyAction]:

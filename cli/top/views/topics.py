@@ -81,7 +81,8 @@ class TopicsView(TableView[TopicSummary]):
         """The watcher's topics."""
         listed = self.navigator.watcher.topics
         if self.navigator.cluster and listed.topics is not self._listed:
-            self._listed, self.gaps = listed.topics, listed.gaps
+            self._listed = listed.topics
+            self.gaps = listed.gaps
             self.loaded = sorted(listed.topics, key=lambda each: each.internal)
             if any(each.bucket_size is not None for each in listed.topics):
                 self.pane.add_column(_IN_BUCKET, after="SIZE")
@@ -118,7 +119,8 @@ class PartitionsView(TableView[PartitionDetail]):
     async def load(self) -> None:
         """Describe the topic."""
         topic = await describe_topic(self.navigator.target, self._topic)
-        self.loaded, self.gaps = topic.partitions, topic.gaps
+        self.loaded = topic.partitions
+        self.gaps = topic.gaps
         self._totals = {
             "health": health_cell(topic.summary),
             "mirror": topic.mirror and f"{topic.mirror} (read-only)",
@@ -135,7 +137,8 @@ class PartitionsView(TableView[PartitionDetail]):
 
     def actions(self) -> Iterator[KeyAction]:
         """Open or truncate a partition; change the topic."""
-        go, name = self.navigator, self._topic
+        go = self.navigator
+        name = self._topic
         if selected := self.pane.selected:
             index = selected.partition
             yield KeyAction(

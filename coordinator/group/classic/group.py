@@ -361,7 +361,8 @@ class ClassicGroup(msgspec.Struct):
         member.protocols = command.protocols
         member.session_timeout_ms = command.session_timeout_ms
         member.rebalance_timeout_ms = command.rebalance_timeout_ms
-        member.client_id, member.client_host = command.client_id, command.client_host
+        member.client_id = command.client_id
+        member.client_host = command.client_host
         self._count(member, 1)
 
     def assign(self, member: ClassicGroupMember, assignment: bytes) -> None:

@@ -84,7 +84,8 @@ class ClassicGroups:
         """Get the group, or create an empty group for a commit without membership."""
         group = self.groups.get(group_id)
         if group is None:
-            group = self.groups[group_id] = ClassicGroup(group_id)
+            group = ClassicGroup(group_id)
+            self.groups[group_id] = group
         group.written = True
         return group
 
@@ -250,7 +251,8 @@ class ClassicGroups:
             is_new=True,
         )
         group.add(member)
-        pending_reply = group.joining[member_id] = PendingReply()
+        pending_reply = PendingReply()
+        group.joining[member_id] = pending_reply
         self.rebalancing.timers.drop((group.group_id, member_id))
         self.rebalancing.expect_join(group, member, now)
         self.rebalancing.note_newcomer(group)
@@ -275,7 +277,8 @@ class ClassicGroups:
         did = "joined again" if member.matches(command.protocols) else "changed its subscription"
         reason = f"{member.member_id} {did}" + (f": {command.reason}" if command.reason else "")
         group.change(member, command)
-        pending_reply = group.joining[member.member_id] = PendingReply()
+        pending_reply = PendingReply()
+        group.joining[member.member_id] = pending_reply
         self.rebalancing.on_members_changed(group, reason, out, now, now_ms)
         return pending_reply
 
@@ -285,7 +288,8 @@ class ClassicGroups:
         """Replace a static member that rejoins without its id, and fence the old member (KIP-345)."""
         assert command.instance_id is not None
         member = group.members[group.static[command.instance_id]]
-        old_id, old_leader = member.member_id, group.leader
+        old_id = member.member_id
+        old_leader = group.leader
         self.rebalancing.fail_waiting_requests(group, old_id, ErrorCode.FENCED_INSTANCE_ID, out)
         self.rebalancing.timers.drop((group.group_id, old_id))
         group.rename(member, member_id)
@@ -302,7 +306,8 @@ class ClassicGroups:
                 return self.rebalancing.joined(group, member, listed, skip=leads)
             # A client that cannot skip the assignment must not learn that it leads, or it would reassign.
             return self.rebalancing.joined(group, member, leader=old_leader)
-        pending_reply = group.joining[member_id] = PendingReply()
+        pending_reply = PendingReply()
+        group.joining[member_id] = pending_reply
         self.rebalancing.on_members_changed(group, arrival.cause, out, now, now_ms)
         return pending_reply
 
@@ -342,7 +347,8 @@ class ClassicGroups:
         waiting = group.syncing.pop(member.member_id, None)
         if waiting is not None:
             out.reply_to(waiting, SyncReply(ErrorCode.REBALANCE_IN_PROGRESS))
-        pending_reply = group.syncing[member.member_id] = PendingReply()
+        pending_reply = PendingReply()
+        group.syncing[member.member_id] = pending_reply
         self.rebalancing.note_synced(group, member)
         return pending_reply
 
@@ -402,10 +408,12 @@ class ClassicGroups:
         now: float,
         now_ms: int,
     ) -> ErrorCode:
-        member_id, reason = identity.member_id, Departure.LEFT
+        member_id = identity.member_id
+        reason = Departure.LEFT
         if member_id == UNKNOWN_MEMBER and identity.instance_id is not None:
             # An administrator removes a static member by its instance id.
-            member_id, reason = group.static.get(identity.instance_id, UNKNOWN_MEMBER), Departure.REMOVED
+            member_id = group.static.get(identity.instance_id, UNKNOWN_MEMBER)
+            reason = Departure.REMOVED
         if member_id not in group.pending:
             try:
                 group.check_member(member_id, identity.instance_id)

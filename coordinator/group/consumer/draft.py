@@ -143,7 +143,8 @@ class Draft:
     def _unsubscribed(self, member_id: str, partitions: PartitionSet) -> PartitionSet:
         if not partitions:
             return NOTHING
-        names, name_of = self.group.topics_of(self.group.members[member_id]), self._topics.name_of
+        names = self.group.topics_of(self.group.members[member_id])
+        name_of = self._topics.name_of
         return frozenset(each for each in partitions if name_of(each[0]) not in names)
 
     # -- the group --------------------------------------------------------------------------------
@@ -157,7 +158,8 @@ class Draft:
         """Note the rights of an expression's subscriber. Its first rights make the group match again."""
         if regex is not None and may_describe is not None:
             if regex not in self.group.filters:
-                self.group.checked = self._original.checked = None
+                self.group.checked = None
+                self._original.checked = None
             self.group.filters[regex] = may_describe
 
     def check_topics(self, now_ms: int, reason: str | None) -> None:
@@ -216,7 +218,8 @@ class Draft:
                 target_epoch=self.group.target_epoch,
                 new_epoch=epoch,
             )
-        members, assignor = len(self.group.members), self.group.assignor(default_assignor)
+        members = len(self.group.members)
+        assignor = self.group.assignor(default_assignor)
         self.write(TargetEpochChange(self.group_id, epoch))
         self.out.note(GroupAssigned(self.group_id, CONSUMER, epoch, members, assignor))
 
@@ -228,7 +231,8 @@ class Draft:
 
     def delete(self, out: Effects) -> None:
         """Write the group's tombstones to `out`."""
-        group, group_id = self.group, self.group_id
+        group = self.group
+        group_id = self.group_id
         changes: list[GroupChange] = [ProgressChange(group_id, each, None) for each in group.members]
         changes += [TargetChange(group_id, each, None) for each in group.members]
         changes.append(TargetEpochChange(group_id, None))

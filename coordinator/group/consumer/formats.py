@@ -162,7 +162,8 @@ def _resolved(resolved: Resolved) -> bytes:
 def encode_partitions(assignment: PartitionSet, progress: CurrentAssignment = _NO_PROGRESS) -> bytes:
     """Encode partitions with their assignment epochs. Topics that differ only by id are encoded once."""
     topics = by_topic(assignment)
-    since, usual = progress.since, max(progress.epoch, 0)
+    since = progress.since
+    usual = max(progress.epoch, 0)
     encoded: dict[_TopicEntry, bytes] = {}
     parts: list[bytes] = []
     for topic_id, numbers in topics.items():
@@ -212,7 +213,8 @@ def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
         case _Key.PARTITION_METADATA:
             return PartitionMetadataChange(reader.string(), value is not None)
         case _Key.MEMBER:
-            group_id, member_id = reader.string(), reader.string()
+            group_id = reader.string()
+            member_id = reader.string()
             return MemberChange(
                 group_id, member_id, read_value(value, lambda body: _read_member(body, member_id))
             )
@@ -254,8 +256,10 @@ def _read_epoch(reader: FieldReader) -> GroupEpoch:
 
 
 def _read_member(reader: FieldReader, member_id: str) -> ConsumerMember:
-    instance_id, rack_id = reader.nullable_string(), reader.nullable_string()
-    client_id, client_host = reader.string(), reader.string()
+    instance_id = reader.nullable_string()
+    rack_id = reader.nullable_string()
+    client_id = reader.string()
+    client_host = reader.string()
     topics = tuple(reader.string() for _ in reader.items())
     regex = reader.nullable_string() or None
     rebalance_timeout_ms = reader.int32()
@@ -288,10 +292,13 @@ def _read_classic(reader: FieldReader) -> ClassicMember | None:
 
 
 def _read_progress(reader: FieldReader) -> CurrentAssignment:
-    epoch, previous_epoch, state = reader.int32(), reader.int32(), reader.int8()
+    epoch = reader.int32()
+    previous_epoch = reader.int32()
+    state = reader.int8()
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
     since: dict[TopicIdPartition, int] = {}
-    assigned, revoking = read_partitions(reader, since), read_partitions(reader, since)
+    assigned = read_partitions(reader, since)
+    revoking = read_partitions(reader, since)
     usual = max(epoch, 0)
     if usual in since.values():
         since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != usual}

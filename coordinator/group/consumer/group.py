@@ -77,15 +77,22 @@ class ConsumerGroup:
     def copy(self) -> ConsumerGroup:
         """A copy for one decision, made in constant time. It is valid until this group changes."""
         other = ConsumerGroup(self.group_id)
-        other.epoch, other.metadata_hash = self.epoch, self.metadata_hash
+        other.epoch = self.epoch
+        other.metadata_hash = self.metadata_hash
         other.target_epoch = self.target_epoch
-        other.members, other.static = Overlay(self.members), Overlay(self.static)
+        other.members = Overlay(self.members)
+        other.static = Overlay(self.static)
         other.subscriptions = Overlay(self.subscriptions)
-        other.progress, other.targets = Overlay(self.progress), Overlay(self.targets)
-        other.owners, other.regexes = Overlay(self.owners), Overlay(self.regexes)
-        other.has_old_metadata, other.checked = self.has_old_metadata, self.checked
-        other.regex_users, other.offered = Overlay(self.regex_users), Overlay(self.offered)
-        other.classic_count, other.filters = self.classic_count, self.filters
+        other.progress = Overlay(self.progress)
+        other.targets = Overlay(self.targets)
+        other.owners = Overlay(self.owners)
+        other.regexes = Overlay(self.regexes)
+        other.has_old_metadata = self.has_old_metadata
+        other.checked = self.checked
+        other.regex_users = Overlay(self.regex_users)
+        other.offered = Overlay(self.offered)
+        other.classic_count = self.classic_count
+        other.filters = self.filters
         return other
 
     # -- changes ----------------------------------------------------------------------------------

@@ -108,7 +108,8 @@ class ConsumerGroups:
         if group is None:
             if record.value is None:
                 return None
-            group = self.groups[change.group_id] = ConsumerGroup(change.group_id)
+            group = ConsumerGroup(change.group_id)
+            self.groups[change.group_id] = group
         group.apply(change)
         if isinstance(change, EpochChange):
             group.epoch_since_ms = record.timestamp_ms
@@ -150,7 +151,8 @@ class ConsumerGroups:
         """When to call `tick` (monotonic seconds)."""
         if self._late:
             return -inf
-        members, rounds = self.timeouts.timers.earliest, self.background.next_deadline()
+        members = self.timeouts.timers.earliest
+        rounds = self.background.next_deadline()
         return members if members < rounds else rounds  # noqa: FURB136 - called after every request
 
     def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:

@@ -83,7 +83,8 @@ class CurrentAssignment(msgspec.Struct, frozen=True):
         taken: PartitionSet = NOTHING,
     ) -> CurrentAssignment:
         """The member's next state, with the partitions in `taken` newly assigned."""
-        usual, before = max(epoch, 0), max(self.epoch, 0)
+        usual = max(epoch, 0)
+        before = max(self.epoch, 0)
         kept = (assigned | revoking) - taken
         since = {each: known for each in kept if (known := self.since.get(each, before)) != usual}
         return CurrentAssignment(epoch, self.epoch, state, assigned, revoking, since)

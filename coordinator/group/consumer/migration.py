@@ -157,7 +157,8 @@ class Migration:
         out: Effects,
     ) -> Draft:
         """Convert the members, with the assignments of the last classic generation."""
-        group_id, generation = group.group_id, group.generation
+        group_id = group.group_id
+        generation = group.generation
         draft = self.consumer.draft(group_id, out)
         for member in members:
             draft.write(MemberChange(group_id, member.member_id, member))
@@ -196,7 +197,8 @@ class Migration:
 
     def _evicted(self, draft: Draft, departures: Sequence[MemberEvent], now: float, now_ms: int) -> None:
         """See `ConsumerGroups`."""
-        group, gone = draft.group, {each.member_id for each in departures}
+        group = draft.group
+        gone = {each.member_id for each in departures}
         if 0 < len(group.members) - len(gone) <= group.classic_count:
             left = [each for each in group.members.values() if each.member_id not in gone]
             if self._downgraded(draft, left, departures[0].cause, now, now_ms):
@@ -221,7 +223,8 @@ class Migration:
             group = self._as_classic(draft.group, members, now_ms)
         except KafkaError:  # too large, or a member's metadata under the elected protocol is malformed
             return False
-        rebalancing, out = self._classic.rebalancing, Effects()
+        rebalancing = self._classic.rebalancing
+        out = Effects()
         draft.delete(out)
         rebalancing.write(group, out, must_rebalance=reason is not None)
         records = draft.out.records + out.records
@@ -287,7 +290,8 @@ def _embedded(
     for joined in group.members.values():
         metadata = joined.metadata(group.protocol) or joined.protocols[0].metadata
         topics.check_subscription(topic_count(metadata))
-        subscription, given = read_subscription(metadata), read_assignment(joined.assignment)
+        subscription = read_subscription(metadata)
+        given = read_assignment(joined.assignment)
         assignment = _assigned(given, topics)
         if not taken.isdisjoint(assignment):
             raise MalformedProtocolError("a partition is assigned to several members")

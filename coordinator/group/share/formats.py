@@ -126,7 +126,8 @@ def replay(groups: dict[str, ShareGroup], record: LogRecord) -> None:
     """Apply a record. Any record may be a group's first, after compaction. Raises CORRUPT_MESSAGE."""
     try:
         key = FieldReader(memoryview(record.key), compact=False)
-        kind, group_id = key.int16(), key.string()
+        kind = key.int16()
+        group_id = key.string()
         if record.value is not None and group_id not in groups:
             groups[group_id] = ShareGroup(group_id)
         if record.value is None and kind == _Key.EPOCH:
@@ -166,7 +167,9 @@ def _put[T](by_member: dict[str, T], member_id: str, value: T | None) -> None:
 
 
 def _read_member(reader: FieldReader, member_id: str) -> ShareMember:
-    rack_id, client_id, client_host = reader.nullable_string(), reader.string(), reader.string()
+    rack_id = reader.nullable_string()
+    client_id = reader.string()
+    client_host = reader.string()
     return ShareMember(
         member_id, rack_id, client_id, client_host, tuple(reader.string() for _ in reader.items())
     )
@@ -184,7 +187,8 @@ def _read_current(reader: FieldReader) -> Current:
 
 
 def _read_stored(reader: FieldReader) -> StoredTopics:
-    initializing, initialized = _read_topics(reader), _read_topics(reader)
+    initializing = _read_topics(reader)
+    initialized = _read_topics(reader)
     deleting = {}
     for _ in reader.items():
         topic_id = reader.uuid()

@@ -119,7 +119,8 @@ class ShareGroups:
         if command.epoch in (JOINING, LEAVING):
             return None
         group = self._of_member(command)
-        current, member = check_epoch(group, command), group.members[command.member_id]
+        current = check_epoch(group, command)
+        member = group.members[command.member_id]
         if updated(member, command).topics != member.topics:
             return None
         self._renew(group.group_id, command.member_id, now)
@@ -128,7 +129,8 @@ class ShareGroups:
         return ShareHeartbeatReply(current.epoch, interval_ms, current.assigned if is_news else None)
 
     def _joined(self, command: ShareHeartbeat) -> ShareGroup:
-        group, most = self._found_or_new(command.group_id), self._context.max_size
+        group = self._found_or_new(command.group_id)
+        most = self._context.max_size
         if len(group.members) >= most and command.member_id not in group.members:
             raise KafkaError(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
@@ -152,7 +154,9 @@ class ShareGroups:
         self._sessions.put((group_id, member_id), now + self._settings(group_id).session_timeout_ms / 1000)
 
     def _remove(self, group: ShareGroup, member_id: str, reason: Departure | Expiry) -> Effects:
-        group_id, epoch, out = group.group_id, group.epoch + 1, Effects()
+        group_id = group.group_id
+        epoch = group.epoch + 1
+        out = Effects()
         others = {each.topics for each in group.members.values() if each.member_id != member_id}
         out.records += formats.member_tombstones(group_id, member_id)
         out.records.append(formats.epoch_record(group_id, epoch, self._topics.hash_of_subscriptions(others)))

@@ -88,14 +88,18 @@ class Beat:
 
     def run(self, settings: ShareSettings, now_ms: int) -> ShareHeartbeatReply:
         """Take the four steps."""
-        group, command, before = self._group, self._command, self._before
+        group = self._group
+        command = self._command
+        before = self._before
         reason = self._put_member()
         if reason or group.checked != self._topics.version:
             self._check_topics(reason)
-        target_epoch, target = group.target_epoch, group.targets.get(command.member_id, NOTHING)
+        target_epoch = group.target_epoch
+        target = group.targets.get(command.member_id, NOTHING)
         is_due = not 0 <= now_ms - group.assigned_ms < settings.assignment_interval_ms
         if target_epoch < self._epoch and (is_due or reason or not target):
-            target_epoch, target = self._epoch, self._assign(now_ms)
+            target_epoch = self._epoch
+            target = self._assign(now_ms)
         is_news = command.epoch != before.epoch or command.topics is not None
         if target_epoch != before.epoch:
             current = Current(target_epoch, before.epoch, target)
@@ -112,7 +116,8 @@ class Beat:
 
     def _put_member(self) -> str:
         """Write the member. Returns the reason for a new epoch, if any."""
-        group, member = self._group, self._member
+        group = self._group
+        member = self._member
         if member != self._old:
             self.out.records.append(formats.member_record(group.group_id, member))
         is_new = member.member_id not in group.members
@@ -128,7 +133,8 @@ class Beat:
         return subscriptions | {self._member.member_id: self._member.topics}
 
     def _check_topics(self, reason: str) -> None:
-        group, topics = self._group, self._topics
+        group = self._group
+        topics = self._topics
         names = set[str]().union(*set(self._subscriptions().values()))
         metadata_hash = topics.hash_of(names)
         wanted = ((each, range(each.partitions)) for each in topics.existing(names))
@@ -143,7 +149,8 @@ class Beat:
             group.checked = topics.version
 
     def _assign(self, now_ms: int) -> PartitionSet:
-        group, subscriptions = self._group, self._subscriptions()
+        group = self._group
+        subscriptions = self._subscriptions()
         ready = {
             name: [(topic_id, each) for each in partitions]
             for topic_id, (name, partitions) in self._stored.initialized.items()

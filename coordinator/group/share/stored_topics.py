@@ -61,7 +61,8 @@ def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
 
 def mark_done(stored: StoredTopics, done: StateChanges) -> StoredTopics:
     """Note the changes that the share coordinator has made."""
-    initializing, initialized = dict(stored.initializing), dict(stored.initialized)
+    initializing = dict(stored.initializing)
+    initialized = dict(stored.initialized)
     for topic_id, offsets in done.initialize.items():
         name, waiting = initializing.pop(topic_id, ("", ()))
         if left := tuple(each for each in waiting if each not in offsets):

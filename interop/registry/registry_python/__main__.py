@@ -36,7 +36,8 @@ class _Steps:
 
     def _serdes(self, kind: str, settings: dict[str, Any], path: str) -> tuple[Any, Any, Any]:
         """A value, its serializer and its deserializer."""
-        writing, reading = self._client(path), self._client()
+        writing = self._client(path)
+        reading = self._client()
         if kind == "PROTOBUF":
             order = samples.order_class()
             serializer = ProtobufSerializer(order, writing, settings)
@@ -85,7 +86,8 @@ class _Steps:
                 self._round_trip(kind, kind, {"auto.register.schemas": False, key: True})
 
     def compatibility(self) -> None:
-        client, subject = self._client(), f"{self._prefix}-levels"
+        client = self._client()
+        subject = f"{self._prefix}-levels"
         old, new = (sr.Schema(samples.record("Level", height=kind)) for kind in ("long", "int"))
         client.register_schema(subject, old)
         expect("verdict", client.test_compatibility(subject, new), False)
@@ -96,7 +98,9 @@ class _Steps:
         expect("versions", client.get_versions(subject), [1, 2])
 
     def delete(self) -> None:
-        client, subject, schema = self._client(), self._prefix, sr.Schema(samples.record(self._prefix))
+        client = self._client()
+        subject = self._prefix
+        schema = sr.Schema(samples.record(self._prefix))
         schema_id = client.register_schema(subject, schema)
         expect("versions", client.delete_subject(subject), [1])
         _expect_error(40401, lambda: client.get_versions(subject))

@@ -70,7 +70,8 @@ class _Summary:
         names = {name: fields[name] for name in _NAMES if name in fields}
         if names:
             role = self._label(next(filter(None, names.values()), "unnamed"))
-            entry, path = role if entry == TOP else f"{entry}/{role}", ""
+            entry = role if entry == TOP else f"{entry}/{role}"
+            path = ""
             facts = self.entries.setdefault(entry, [])
             if role == OTHERS:
                 return

@@ -20,7 +20,11 @@ from kafkawire.consumer_protocol import Subscription, write_subscription
 _TIMEOUT = {"timeout_ms": 60_000}
 _OPERATIONS = {"include_authorized_operations": True}
 _ANY = 1
-_TOPIC, _BROKER, _LOGGER, _METRICS, _GROUP = 2, 4, 8, 16, 32
+_TOPIC = 2
+_BROKER = 4
+_LOGGER = 8
+_METRICS = 16
+_GROUP = 32
 """The types of config resources."""
 
 
@@ -206,7 +210,8 @@ def _share_groups() -> Iterator[Probe]:
         asked = topics(stage, FOUR, "topic_name", partitions=[0]) if named else None
         return {"groups": [{"group_id": stage.group(f"{side}-queue"), "topics": asked} for side in BOTH]}
 
-    heartbeat, missing = partial(Probe, Key.SHARE_GROUP_HEARTBEAT), FOUR[1::2]
+    heartbeat = partial(Probe, Key.SHARE_GROUP_HEARTBEAT)
+    missing = FOUR[1::2]
     yield heartbeat("own group and topic", partial(join, group="own-share", roles=missing[:1]))
     yield heartbeat("own group, a foreign topic", partial(join, group="own-share", roles=missing))
     yield heartbeat("foreign group", partial(join, group="foreign-share", roles=missing[:1]))
@@ -250,7 +255,8 @@ def _share_records() -> Iterator[Probe]:
         return session(stage, f"m{stage.turn}", epoch, "foreign-tasks")
 
     accepted = {"acknowledgement_batches": [{"acknowledge_types": [1]}]}
-    fetch, acknowledge = partial(Probe, Key.SHARE_FETCH), partial(Probe, Key.SHARE_ACKNOWLEDGE)
+    fetch = partial(Probe, Key.SHARE_FETCH)
+    acknowledge = partial(Probe, Key.SHARE_ACKNOWLEDGE)
     for version, side in enumerate(BOTH, 1):
         yield fetch(f"{side} topic", partial(acquire, side=side), (version,))
     yield fetch("no records", partial(look, epoch=0, partition={}))

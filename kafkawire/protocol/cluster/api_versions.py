@@ -16,7 +16,8 @@ class ApiVersionsRequest(Message):
     def after_decoding(self, version: int) -> None:
         """Versions before 3 do not name the client software."""
         if version < 3:
-            self.client_software_name = self.client_software_version = None
+            self.client_software_name = None
+            self.client_software_version = None
 
 
 class ApiVersionsResponse(Message):

@@ -53,5 +53,8 @@ class FindCoordinatorResponse(Message):
         """Fill the top-level fields for versions before 4."""
         if version < 4 and self.coordinators:
             (found,) = self.coordinators
-            self.error_code, self.error_message = found.error_code, found.error_message
-            self.node_id, self.host, self.port = found.node_id, found.host, found.port
+            self.error_code = found.error_code
+            self.error_message = found.error_message
+            self.node_id = found.node_id
+            self.host = found.host
+            self.port = found.port

@@ -46,7 +46,8 @@ class OffsetFetchRequest(Message):
         """Fill the top-level fields for versions before 8."""
         if version < 8 and self.groups:
             (group,) = self.groups
-            self.group_id, self.topics = group.group_id, None
+            self.group_id = group.group_id
+            self.topics = None
             if group.topics is not None:
                 topic = self.OffsetFetchRequestTopic
                 self.topics = [topic(each.name, each.partition_indexes) for each in group.topics]

@@ -37,9 +37,8 @@ def _client_settings(settings: ChildSettings) -> dict[str, object]:
         client["security.protocol"] = listener.protocol
     if listener.has_tls:
         trusted = "".join(text for name, text in os.environ.items() if name.startswith(TRUSTED_VARIABLE))
-        client["ssl.context"] = context = client_context(
-            trusted or None, check_hostname=listener.checks_hostname
-        )
+        context = client_context(trusted or None, check_hostname=listener.checks_hostname)
+        client["ssl.context"] = context
         if trusted and listener.trusts_system:
             context.load_default_certs()
     return client

@@ -124,7 +124,8 @@ def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
 def _of_topic(topic: CachedTopic, measures: TopicMeasures) -> Iterator[_Series]:
     yield "kafka_topic_partitions", {"topic": topic.name}, len(topic.partitions)
     for each in topic.partitions:
-        labels, key = {"topic": topic.name, "partition": str(each.index)}, (topic.name, each.index)
+        labels = {"topic": topic.name, "partition": str(each.index)}
+        key = (topic.name, each.index)
         yield "kafka_topic_partition_leader", labels, each.leader
         yield "kafka_topic_partition_leader_is_preferred", labels, each.replicas[:1] == (each.leader,)
         yield "kafka_topic_partition_replicas", labels, len(each.replicas)

@@ -63,7 +63,8 @@ class ConsoleState:
 
     def share_limits(self, other: ConsoleState) -> None:
         """Count searches and examinations together with those of another session of the same user."""
-        self.searches, self.examinations = other.searches, other.examinations
+        self.searches = other.searches
+        self.examinations = other.examinations
 
     async def connect(self) -> None:
         """Open the target. Attempts run one at a time, because a failed attempt closes all connections."""

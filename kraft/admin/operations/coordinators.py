@@ -180,7 +180,8 @@ class Coordinators:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
             singles = await _each_alone(ids, lambda name: self._look_up([name], 0))
-            found, failures = {name: each[0] for name, each in singles.values.items()}, singles.failures
+            found = {name: each[0] for name, each in singles.values.items()}
+            failures = singles.failures
         for name, each in found.items():
             if each.error_code:
                 failures[name] = refusal(

@@ -80,7 +80,8 @@ async def repeat_until[R](
     attempt: Callable[[], Awaitable[R]], is_final: Callable[[R], bool], timeout: float
 ) -> R:
     """Retry `attempt` with backoff. Returns the first final result, or the last result at the timeout."""
-    now, backoff = asyncio.get_running_loop().time, Backoff(_RETRIES)
+    now = asyncio.get_running_loop().time
+    backoff = Backoff(_RETRIES)
     deadline = now() + timeout
     while not is_final(result := await attempt()):
         wait = backoff.fail(now(), getattr(result, "throttle_time_ms", 0) / 1000)
@@ -325,7 +326,8 @@ def _no_response_error(
 ) -> OperationError:
     broker = target.cluster.brokers.get(broker_id)
     if broker is None:
-        reason, advice = f"broker {broker_id} is down or unknown", "See `kraft brokers list`."
+        reason = f"broker {broker_id} is down or unknown"
+        advice = "See `kraft brokers list`."
     else:
         reason = (
             f"broker {broker_id} at {broker.host}:{broker.port} does not respond: {failure_reason(error)}"
@@ -344,7 +346,8 @@ async def ask_knowing_brokers[Reply](
     asked = await ask_brokers(
         target, ApiKey.PRIVATE_CALL, dict.fromkeys(brokers, request), PrivateCallResponse
     )
-    replies, failures = {}, dict(asked.failures)
+    replies = {}
+    failures = dict(asked.failures)
     for broker, response in asked.responses.items():
         if response.error_code:
             failures[broker] = refusal(response.error_code, f"broker {broker} has refused", needs="DESCRIBE")

@@ -182,7 +182,8 @@ async def _from_command(words: list[str], timeout: float) -> str:
 
 async def _run_command(words: list[str], timeout: float) -> str:
     """Run a program without a shell. Its other output is dropped, because that output may show secrets."""
-    subject, advice = f"The token command {words[0]}", "Run the command by hand to see why."
+    subject = f"The token command {words[0]}"
+    advice = "Run the command by hand to see why."
     try:
         child = await asyncio.create_subprocess_exec(
             *words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL

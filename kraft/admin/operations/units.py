@@ -95,13 +95,15 @@ def format_size(size: float) -> str:
     unit = "B"
     for prefix in _PREFIXES:
         if round(abs(size), 1) >= 1024:
-            size, unit = size / 1024, f"{prefix}iB"
+            size = size / 1024
+            unit = f"{prefix}iB"
     return f"{size:.0f} B" if unit == "B" else f"{size:.1f} {unit}"
 
 
 def format_duration(milliseconds: float) -> str:
     """The largest unit and the next: `250ms`, `1h30m`, `7d`."""
-    rest, parts = round(abs(milliseconds)), list[str]()
+    rest = round(abs(milliseconds))
+    parts = list[str]()
     for unit, length in UNIT_MS.items():
         count, rest = divmod(rest, length)
         if count or parts:

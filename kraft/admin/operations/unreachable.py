@@ -37,7 +37,9 @@ async def explain_unreachable(
 
     A listener that has closed the connection is probed for its protocol.
     """
-    reason, advice, cause = failure_reason(failure), _NO_BROKER, failure.__cause__
+    reason = failure_reason(failure)
+    advice = _NO_BROKER
+    cause = failure.__cause__
     if isinstance(cause, TimeoutError) and isinstance(login := options.security.sasl, KerberosLogin):
         cause = login.unanswered or cause
     if isinstance(cause, socket.gaierror):

@@ -27,8 +27,10 @@ class Gate:
     """
 
     def __init__(self, consumer: Any, claim: Callable[[Any], Lock], on_end: Callable[[Any], object]) -> None:
-        self._pool, self._has_hub = consumer.pool, consumer.hub is not None
-        self._claim, self._on_end = claim, on_end
+        self._pool = consumer.pool
+        self._has_hub = consumer.hub is not None
+        self._claim = claim
+        self._on_end = on_end
         self._lock = threading.RLock()  # Celery's signal handlers stop the pool
         self._waiting: list[tuple[int, int, Any]] = []
         self._in_doubt: list[tuple[int, int, Any]] = []
@@ -53,7 +55,8 @@ class Gate:
         """
         with self._lock:
             self._is_open = False
-            self._waiting, self._in_doubt = [], []
+            self._waiting = []
+            self._in_doubt = []
         return [request for request, handle in list(self._running.items()) if self._recall(handle)]
 
     def _recall(self, handle: Any) -> bool:
@@ -98,7 +101,8 @@ class Gate:
         while (request := self._next_request()) is not None:
             is_running = False
             try:
-                self._running[request] = handle = request.execute_using_pool(self._pool)
+                handle = request.execute_using_pool(self._pool)
+                self._running[request] = handle
                 is_running = self._watch(handle, partial(self._end, request))
             except TaskRevokedError:
                 pass

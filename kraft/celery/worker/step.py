@@ -43,7 +43,8 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def create(self, consumer: Any) -> None:
         """Put the gate between the consumer and its pool."""
-        self._consumer, self._gate = consumer, Gate(consumer, self._claim, self._note_end)
+        self._consumer = consumer
+        self._gate = Gate(consumer, self._claim, self._note_end)
         self._channel: ConsumingChannel | None = None
         self._timer: Any = None
         self._slots = 1
@@ -65,8 +66,11 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, consumer: Any) -> None:
         """Attach to the connection's channel."""
-        self._parked, self._early, self._slots = set(), set(), consumer.pool.num_processes or 1
-        self._channel = channel = consumer.task_consumer.channel
+        self._parked = set()
+        self._early = set()
+        self._slots = consumer.pool.num_processes or 1
+        channel = consumer.task_consumer.channel
+        self._channel = channel
         channel.serve(self)
         self._gate.open()
         self._timer = consumer.timer.call_repeatedly(_REVIEW_INTERVAL, self._review)
@@ -75,7 +79,8 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         """Give back the tasks that have not begun. Other workers need not wait for the running tasks' end."""
         for request in self._gate.close():
             request.message.channel.note_waiting(request.message.delivery_tag)
-        channel, self._channel = self._channel, None
+        channel = self._channel
+        self._channel = None
         if channel is not None:
             self._timer.cancel()
             ignore_errors(consumer, consumer.task_consumer.cancel)
@@ -140,14 +145,16 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         self.mark_as_failed(message, f"the worker has refused the message ({exc})")
 
     def _admit(self, request: Any) -> None:
-        channel, tag = request.message.channel, request.message.delivery_tag
+        channel = request.message.channel
+        tag = request.message.delivery_tag
         if tag in self._parked:
             self._parked.discard(tag)
             channel.review_limit()
         self._gate.admit(request, channel.rank_of(tag))
 
     def _claim(self, request: Any) -> Lock:
-        channel, tag = request.message.channel, request.message.delivery_tag
+        channel = request.message.channel
+        tag = request.message.delivery_tag
         if (lock := channel.lock_of(tag)) is Lock.HELD:
             channel.note_begun(tag)
             if request.task.acks_late:  # any other task is acknowledged before it can fail
@@ -181,7 +188,8 @@ class Step(bootsteps.StartStopStep):  # type: ignore[misc]
         channel.mark_dead_letters()
 
     def _cancel_if_lost(self, request: Any) -> None:
-        channel, tag = request.message.channel, request.message.delivery_tag
+        channel = request.message.channel
+        tag = request.message.delivery_tag
         if channel.lock_of(tag) is Lock.LOST:
             self._cancelled.add(request)
             try:

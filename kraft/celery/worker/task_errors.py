@@ -12,7 +12,8 @@ from kraft.sdk.queues.error_text import error_text
 
 def watch_failure(request: Any) -> None:
     """Let the request's channel know of a failure before Celery handles the failure."""
-    on_failure, reference = type(request).on_failure, weakref.ref(request)  # a cycle would keep the arguments
+    on_failure = type(request).on_failure
+    reference = weakref.ref(request)  # a cycle would keep the arguments
 
     def note_failure(info: Any, *arguments: Any, **keywords: Any) -> Any:
         failed: Any = reference()  # the pool's callback for a success keeps the request alive

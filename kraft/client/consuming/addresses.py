@@ -33,7 +33,8 @@ def is_for_others(headers: Iterable[tuple[str, bytes | None]], topic: str, group
 
 def parts_for(records: LazyRecords, topic: str, group: str) -> Iterator[LazyRecords]:
     """The runs of records that `group` does not skip. A batch without an address is not decoded."""
-    start = passed = 0
+    start = 0
+    passed = 0
     for batch, indexes in records.spans():
         for at, headers in enumerate(_headers_with_addresses(batch)[indexes.start : indexes.stop], passed):
             if is_for_others(headers, topic, group):

@@ -100,10 +100,14 @@ def unpack(
     packed: Packed, position: int, limit: int, *, committed_only: bool, lazy: bool
 ) -> tuple[Decoded, int, Packed | None]:
     """Split batches until `limit` bytes are decompressed. Also returns those bytes, and the other batches."""
-    data, aborted = as_record_batches(packed.data, limit), packed.aborted
+    data = as_record_batches(packed.data, limit)
+    aborted = packed.aborted
     converted = 0 if data.obj is packed.data.obj else len(data)
     origin = None if converted else packed.position
-    first_offset, count, size, rest = position, 0, 0, None
+    first_offset = position
+    count = 0
+    size = 0
+    rest = None
     begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
     dropped: set[int] = set()
     taken: list[FetchedBatch] = []

@@ -39,7 +39,9 @@ SESSION_ERRORS = frozenset(
 _FIRST_WITH_IDS = 13
 """The first version of Fetch that refers to topics by id, from Kafka 3.1."""
 _NO_SESSION = 0
-_OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
+_OPENING = 0
+_CLOSING = -1
+_LAST_EPOCH = 2**31 - 1
 
 LedPartitions = Mapping[TopicPartition, tuple[PartitionBuffer, Leader]]
 """The partitions of one fetch. The least recently served partition comes first."""
@@ -75,7 +77,8 @@ class LeaderFetches:
         self.has_session = False
         """Whether the next fetch lists only the changes. That fetch must use the same `connection`."""
         self._by_id = False
-        self._session_id, self._epoch = _NO_SESSION, _CLOSING
+        self._session_id = _NO_SESSION
+        self._epoch = _CLOSING
         self._calm = 0
         """The full fetches since the latest `end_session`."""
 
@@ -86,7 +89,9 @@ class LeaderFetches:
 
     def end_session(self) -> None:
         """Let the next fetch list all partitions. The fetch in flight opens no session either."""
-        self.has_session, self._epoch, self._calm = False, _CLOSING, 0
+        self.has_session = False
+        self._epoch = _CLOSING
+        self._calm = 0
 
     def send(
         self, connection: Connection, led: LedPartitions, options: FetchRequestOptions, max_wait: float
@@ -100,11 +105,13 @@ class LeaderFetches:
         changed = []
         for key, (tracked, leader) in led.items():
             topic = (self._by_id and tracked.topic_id) or key.topic
-            offset, limit = tracked.ahead.offset, options.partition_max_bytes
+            offset = tracked.ahead.offset
+            limit = options.partition_max_bytes
             entry = FetchPartition(topic, key.partition, leader.epoch, offset, -1, -1, limit)
             if entry != self.asked.get(key):
                 changed.append(entry)
-                self.asked[key], self.names[topic] = entry, key.topic
+                self.asked[key] = entry
+                self.names[topic] = key.topic
         request = FetchRequest(
             replica_id=-1,
             max_wait_ms=int(max_wait * 1000),
@@ -120,7 +127,10 @@ class LeaderFetches:
         return connection.send(ApiKey.FETCH, request, WITH_TOPIC_IDS if self._by_id else None)
 
     def _begin_anew(self, connection: Connection, led: LedPartitions) -> None:
-        self.connection, self.led, self.asked, self.names = connection, dict(led), {}, {}
+        self.connection = connection
+        self.led = dict(led)
+        self.asked = {}
+        self.names = {}
         has_ids = all(each.has_topic_id for each, _ in led.values())
         self._by_id = has_ids and connection.version(ApiKey.FETCH, WITH_TOPIC_IDS) >= _FIRST_WITH_IDS
         self._calm += 1
@@ -139,7 +149,8 @@ class LeaderFetches:
 
     def answered(self, session_id: int) -> bool:
         """Take the session id of a response without an error. Returns False if the session has ended."""
-        had_session, self._session_id = self.has_session, session_id
+        had_session = self.has_session
+        self._session_id = session_id
         self.has_session = session_id != _NO_SESSION and self._epoch != _CLOSING
         return self.has_session or not had_session
 
@@ -147,4 +158,5 @@ class LeaderFetches:
 def mark_failed(led: LedPartitions, cause: int | OSError | None = None) -> None:
     """Record that the leader of these partitions has failed, with an error code or a connection's failure."""
     for tracked, leader in led.values():
-        tracked.failed, tracked.cause = leader, cause
+        tracked.failed = leader
+        tracked.cause = cause

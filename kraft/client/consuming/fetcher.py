@@ -221,7 +221,8 @@ class Fetcher:
 
     async def close(self) -> None:
         """Cancel all fetches and close their connections."""
-        self._tracked, self.moved = {}, {}
+        self._tracked = {}
+        self.moved = {}
         self._end_sessions()
         self._cluster.close_purpose(self._purpose)
         await asyncio.gather(*self._stop(), return_exceptions=True)
@@ -240,7 +241,8 @@ class Fetcher:
         `start` visits every partition that does not rest. While records are buffered, it therefore runs only
         in some of the polls. New metadata need a visit at once, because a new leader may lack these records.
         """
-        cluster, now = self._cluster, asyncio.get_running_loop().time()
+        cluster = self._cluster
+        now = asyncio.get_running_loop().time()
         is_new = self._metadata != (cluster.refreshed_at, cluster.replacements)
         fetched = [] if is_new else self.take(max_records)
         if not fetched:
@@ -254,7 +256,8 @@ class Fetcher:
 
     def start(self) -> None:
         """Send a fetch to every leader that has fetchable partitions and no fetch in flight."""
-        self._polls, self._started_at = 0, asyncio.get_running_loop().time()
+        self._polls = 0
+        self._started_at = asyncio.get_running_loop().time()
         self._metadata = self._cluster.refreshed_at, self._cluster.replacements
         self._leaders.look()
         self._unpack()
@@ -363,7 +366,8 @@ class Fetcher:
     def take(self, max_records: int | None = None) -> list[Fetched]:
         """Return up to `max_records` buffered records. A fatal error is raised once."""
         if self._failure is not None:
-            failure, self._failure = self._failure, None
+            failure = self._failure
+            self._failure = None
             raise failure
         fetched: list[Fetched] = []
         left = max_records
@@ -377,7 +381,8 @@ class Fetcher:
             if partition in self.paused or partition in self._held:
                 continue
             if tracked.error is not None and not tracked.chunks and not fetched:
-                error, tracked.error = tracked.error, None
+                error = tracked.error
+                tracked.error = None
                 raise error
             while tracked.chunks and (left is None or left > 0):
                 records, high_watermark = tracked.take(left)
@@ -404,7 +409,8 @@ class Fetcher:
                 self._opening.add(node_id)
                 self._spawn(self._open(node_id, led))
             return
-        fetches, cluster = self._fetches[node_id], self._cluster
+        fetches = self._fetches[node_id]
+        cluster = self._cluster
         future = fetches.send(connection, led, self._options, max_wait)
         if fetches.has_session:
             self._let_rest(each for each in led if each not in fetches.awake)
@@ -436,8 +442,10 @@ class Fetcher:
         timer.cancel()
         self._in_flight.discard(node_id)
         self._bell.ring()
-        failure, fetches = future.exception(), self._fetches[node_id]
-        led, had_session = fetches.led, fetches.has_session
+        failure = future.exception()
+        fetches = self._fetches[node_id]
+        led = fetches.led
+        had_session = fetches.has_session
         if failure or future.result().error_code or not fetches.answered(future.result().session_id):
             self._end_sessions()
         if timer.has_expired:
@@ -448,7 +456,8 @@ class Fetcher:
         if failure is not None:
             self._failure = failure
             return
-        response, now = future.result(), future.get_loop().time()
+        response = future.result()
+        now = future.get_loop().time()
         self._patience[node_id].answered(now - timer.began - self._options.max_wait, now)
         if response.error_code in SESSION_ERRORS and had_session:
             return
@@ -480,13 +489,15 @@ class Fetcher:
         code = result.error_code
         if code == ErrorCode.NONE:
             self._keep(tracked, result)
-            tracked.failed, tracked.high_watermark = None, result.high_watermark
+            tracked.failed = None
+            tracked.high_watermark = result.high_watermark
             tracked.checked_epoch = leader.epoch
             self._backoffs.pop(partition, None)
         elif code == ErrorCode.OFFSET_OUT_OF_RANGE and self._options.reset is not None:
             self._ask(partition, tracked, partial(self._out_of_range, partition, tracked.ahead, leader))
         elif may_read_again(ErrorCode.of(code)):
-            tracked.failed, tracked.cause = leader, code
+            tracked.failed = leader
+            tracked.cause = code
         else:
             tracked.error = KafkaError(ErrorCode.of(code), f"{partition.topic}-{partition.partition}")
             self._takable[partition] = None
@@ -509,7 +520,8 @@ class Fetcher:
         """
         if not self._has_packed:
             return
-        self._has_packed, options = False, self._options
+        self._has_packed = False
+        options = self._options
         share = options.buffer_bytes // 4 // max(1, len(self._tracked))
         idle = self.paused | self._held
         packed = {key: each for key, each in self._awake.items() if each.packed is not None}
@@ -544,7 +556,8 @@ class Fetcher:
             for each, (tracked, leader) in led.items()
             if 0 <= tracked.ahead.epoch <= leader.epoch
         }
-        starts = ends = None
+        starts = None
+        ends = None
         if len(unresolved) > 1 and (reset := self._options.reset) is not None:
             starts = self._share(partial(self.lookup.after_reset, unresolved, reset))
         if len(epochs) > 1:
@@ -585,7 +598,8 @@ class Fetcher:
         try:
             position = await how()
         except KafkaError as error:
-            tracked.error, self._takable[partition] = error, None
+            tracked.error = error
+            self._takable[partition] = None
         else:
             if position != tracked.ahead:
                 self._log_jump(partition, tracked.position, position)
@@ -645,11 +659,13 @@ class Fetcher:
             self._refreshing.difference_update(partitions)
         for partition in partitions:
             if (tracked := self._tracked.get(partition)) is not None:
-                tracked.failed = tracked.cause = None
+                tracked.failed = None
+                tracked.cause = None
 
     def _pause_of(self, partitions: list[TopicPartition]) -> float:
         """Record a failure of each partition, and return the shortest of their pauses."""
-        cluster, now = self._cluster, asyncio.get_running_loop().time()
+        cluster = self._cluster
+        now = asyncio.get_running_loop().time()
         tracked = {each: self._tracked[each] for each in partitions if each in self._tracked}
         backoffs = [self._backoffs.setdefault(each, Backoff(cluster.options.retry)) for each in tracked]
         if any(partition.topic in cluster.topics for partition in tracked):

@@ -39,7 +39,8 @@ class FetchedBatch:
     def contains(self, text: bytes) -> bool:
         """Whether the records' bytes have `text` anywhere. The latest answer is remembered."""
         if self._searched[0] != text:
-            data, start = self.payload, 0
+            data = self.payload
+            start = 0
             if isinstance(data, memoryview):  # a view cannot be searched
                 is_placed = self.position is not None and isinstance(data.obj, bytes)
                 data, start = (cast(bytes, data.obj), self.position or 0) if is_placed else (bytes(data), 0)
@@ -107,7 +108,8 @@ class LazyRecords(Sequence[DecodedRecord]):
         Only a batch that has other records too keeps its columns. A response of many partitions has thousands
         of small batches, whose columns would keep the garbage collector busy until the response is used up.
         """
-        start, stop = self._numbers.start, self._numbers.stop
+        start = self._numbers.start
+        stop = self._numbers.stop
         if start >= stop:
             return
         for batch in self._batches[self._batch_index(start) : self._batch_index(stop - 1) + 1]:
@@ -120,7 +122,8 @@ class LazyRecords(Sequence[DecodedRecord]):
 
     def spans(self) -> Iterator[tuple[FetchedBatch, range]]:
         """Each batch, with the indexes of its records that belong to this sequence."""
-        start, stop = self._numbers.start, self._numbers.stop
+        start = self._numbers.start
+        stop = self._numbers.stop
         if start < stop:
             for batch in self._batches[self._batch_index(start) : self._batch_index(stop - 1) + 1]:
                 yield batch, range(max(0, start - batch.first), min(len(batch.offsets), stop - batch.first))

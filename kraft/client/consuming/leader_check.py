@@ -32,11 +32,13 @@ class LeaderCheck:
 
     def look(self) -> None:
         """Ask the next broker in the background, if a routine check is due."""
-        now, brokers = asyncio.get_running_loop().time(), self._cluster.brokers
+        now = asyncio.get_running_loop().time()
+        brokers = self._cluster.brokers
         if self._due is None:
             self._due = now + _INTERVAL
         elif now > self._due and len(brokers) > 1:
-            self._due, self._rotation = now + _INTERVAL, self._rotation + 1
+            self._due = now + _INTERVAL
+            self._rotation = self._rotation + 1
             self._start(list(brokers)[self._rotation % len(brokers)], routine=True)
 
     async def ask_all(self) -> None:
@@ -53,7 +55,8 @@ class LeaderCheck:
     def _start(self, node_id: int, *, routine: bool) -> asyncio.Task[None]:
         task = self._asking.get((node_id, routine))
         if task is None or task.done() or task.cancelling():
-            task = self._asking[node_id, routine] = asyncio.create_task(self._ask(node_id, routine=routine))
+            task = asyncio.create_task(self._ask(node_id, routine=routine))
+            self._asking[node_id, routine] = task
         return task
 
     async def _ask(self, node_id: int, *, routine: bool) -> None:

@@ -140,7 +140,8 @@ class BaseMembership(ABC):
         self._bell = bell
         self._owned: tuple[TopicPartition, ...] = ()
         self._last_generation = NO_GENERATION
-        self._interval = self._longest_interval = options.heartbeat_interval
+        self._interval = options.heartbeat_interval
+        self._longest_interval = self._interval
         self._heartbeat_bell = Bell()
         self._failure: KafkaError | None = None
         self._heartbeats: asyncio.Task[None] | None = None
@@ -152,14 +153,16 @@ class BaseMembership(ABC):
         An expired member has no id but keeps its last generation, so the coordinator rejects its offsets.
         The coordinator does not fence a transactional commit that names neither.
         """
-        options, standing = self._options, self.standing
+        options = self._options
+        standing = self.standing
         is_member = isinstance(standing, Member | Summoned) or (isinstance(standing, Joining) and self._owned)
         member_id = self._member_id if is_member else ""
         return GroupMetadata(options.group_id, self._last_generation, member_id, options.instance_id)
 
     def own(self, partitions: tuple[TopicPartition, ...]) -> None:
         """Set the partitions that the consumer reads. The group is notified of released partitions."""
-        released, self._owned = set(self._owned).difference(partitions), partitions
+        released = set(self._owned).difference(partitions)
+        self._owned = partitions
         if released:
             self._announce()
 
@@ -197,7 +200,8 @@ class BaseMembership(ABC):
 
     def check(self) -> None:
         """Raise the unexpected error of a heartbeat, once. The heartbeats continue."""
-        failure, self._failure = self._failure, None
+        failure = self._failure
+        self._failure = None
         if failure is not None:
             raise failure
 
@@ -250,7 +254,9 @@ class BaseMembership(ABC):
         self._heartbeats.add_done_callback(lambda _: thread.stop())
 
     async def _beat(self, member_id: str, thread: HeartbeatThread) -> None:
-        options, loop, pause = self._options, asyncio.get_running_loop(), self._interval
+        options = self._options
+        loop = asyncio.get_running_loop()
+        pause = self._interval
         backoff = Backoff(self._cluster.options.retry)
         while True:
             await self._heartbeat_bell.wait(loop.time() + pause)
@@ -315,7 +321,8 @@ class BaseMembership(ABC):
         await self._stop_heartbeats()
         if isinstance(self.standing, Joining):
             self.coordinator.forget()  # LeaveGroup would queue behind the pending JoinGroup
-        member_id, self.standing = self._member_id, Outside()
+        member_id = self._member_id
+        self.standing = Outside()
         try:
             if leave and member_id:
                 self._log(logging.INFO, "leaving group %s")

@@ -181,7 +181,8 @@ class OffsetLookup:
         wanted = dict.fromkeys(partitions)
         found: dict[TopicPartition, Found] = {}
         failed: dict[TopicPartition, Leader] = {}
-        backoff, patience = Backoff(self._cluster.options.retry), Patience(self._timeout, self._longest)
+        backoff = Backoff(self._cluster.options.retry)
+        patience = Patience(self._timeout, self._longest)
         while wanted:
             by_leader = await self._by_leader(wanted, failed)
             cause: int | OSError = ErrorCode.LEADER_NOT_AVAILABLE
@@ -203,7 +204,8 @@ class OffsetLookup:
                     elif not may_read_again(ErrorCode.of(code)):
                         raise KafkaError(ErrorCode.of(code), f"{partition.topic}-{partition.partition}")
                     elif partition in led:
-                        failed[partition], cause = led[partition], code
+                        failed[partition] = led[partition]
+                        cause = code
             if wanted:
                 self._cluster.events.retry(key, listed(wanted), cause, backoff)
                 await backoff.pause()
@@ -211,7 +213,8 @@ class OffsetLookup:
 
     async def _search(self, node_id: int, request: Message, led: Mapping[TopicPartition, Leader]) -> Any:
         """Send ListOffsets, and wait while the broker still leads. Raises one of CONNECTION_FAILURES."""
-        cluster, now = self._cluster, asyncio.get_running_loop().time
+        cluster = self._cluster
+        now = asyncio.get_running_loop().time
         connection = await cluster.connection(node_id, _SEARCHES)
         deadline = now() + connection.throttle_left + self._longest
 

@@ -59,19 +59,24 @@ class PartitionBuffer(msgspec.Struct):
         """Discard buffered records and continue at `position`."""
         if position.offset != self.position.offset:
             self._reset = position.offset
-        self.position = self.ahead = position
+        self.position = position
+        self.ahead = position
         self.chunks.clear()
-        self.size, self.inflated, self.packed = 0, 0, None
+        self.size = 0
+        self.inflated = 0
+        self.packed = None
 
     def take_reset(self) -> int | None:
         """The offset to which `go_to` has moved the position since the previous call, if any."""
-        offset, self._reset = self._reset, None
+        offset = self._reset
+        self._reset = None
         return offset
 
     def unpack(self, limit: int, *, committed_only: bool, lazy: bool) -> None:
         """Move batches from `packed` to `chunks` until `limit` bytes are decompressed; raises KafkaError."""
         assert self.packed is not None
-        packed, self.packed = self.packed, None
+        packed = self.packed
+        self.packed = None
         decoded, inflated, self.packed = unpack(
             packed, self.ahead.offset, limit, committed_only=committed_only, lazy=lazy
         )
@@ -101,6 +106,7 @@ class PartitionBuffer(msgspec.Struct):
             self.inflated -= chunk.inflated
             self.position = chunk.decoded.end
         else:
-            records, chunk.left = records.part(0, most), records.part(most)
+            chunk.left = records.part(most)
+            records = records.part(0, most)
             self.position = chunk.decoded.after(records.offset(-1))
         return records, chunk.high_watermark

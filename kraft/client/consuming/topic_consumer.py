@@ -42,7 +42,8 @@ class TopicConsumer(Consumer):
 
     async def poll(self, max_wait: float | None = None, max_records: int | None = None) -> list[Fetched]:
         """`Consumer.poll`, which also sets `polled_at`."""
-        loop, self.polled_at = asyncio.get_running_loop(), math.inf
+        loop = asyncio.get_running_loop()
+        self.polled_at = math.inf
         try:
             return await super().poll(max_wait, max_records)
         finally:
@@ -65,7 +66,8 @@ class TopicConsumer(Consumer):
     def _new_partitions(self) -> list[TopicPartition]:
         new: list[TopicPartition] = []
         for name in self.topics.names:
-            topic, known = self.cluster.topics.get(name), self._counts.get(name, 0)
+            topic = self.cluster.topics.get(name)
+            known = self._counts.get(name, 0)
             if topic is not None and len(topic.partitions) > known:
                 self._counts[name] = len(topic.partitions)
                 indexes = range(known, len(topic.partitions))

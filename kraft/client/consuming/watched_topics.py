@@ -60,7 +60,8 @@ class WatchedTopics:
     def look(self, now: float) -> None:
         """Start a refresh if one is due. Raises the KafkaError of a failed refresh."""
         if self._refreshing is not None and self._refreshing.done():
-            finished, self._refreshing = self._refreshing, None
+            finished = self._refreshing
+            self._refreshing = None
             finished.result()
         if self._refreshing is None and (now > self._due or self._misses or self._unknown()):
             self._refreshing = asyncio.create_task(self._refresh_and_back_off())
@@ -87,7 +88,8 @@ class WatchedTopics:
             self._cluster.check_topics(self.names)
         if self._has_matched:
             self.late |= names - set(self.names)
-        self.names, self._has_matched = tuple(sorted(names)), True
+        self.names = tuple(sorted(names))
+        self._has_matched = True
         self._misses = {topic: self._misses.get(topic, 0) + 1 for topic in self._unknown()}
         for topic in sorted(self._existing.intersection(self.missing)):
             _log.warning("topic %s was deleted: its unread records are gone", topic)
@@ -97,7 +99,8 @@ class WatchedTopics:
 
     async def close(self) -> None:
         """Cancel a running refresh."""
-        refreshing, self._refreshing = self._refreshing, None
+        refreshing = self._refreshing
+        self._refreshing = None
         if refreshing is not None:
             refreshing.cancel()
             await asyncio.gather(refreshing, return_exceptions=True)

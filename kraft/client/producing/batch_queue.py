@@ -47,7 +47,8 @@ class BatchQueue:
     def identify(self, identity: Producer, sequence: int = 0) -> bool:
         """Seal later batches as `identity`. Returns True for a new identity, which starts at `sequence`."""
         if is_new := identity != self._identity:
-            self._identity, self._next_sequence = identity, sequence
+            self._identity = identity
+            self._next_sequence = sequence
         return is_new
 
     def seal(self) -> None:

@@ -109,7 +109,8 @@ class PendingBatch:
     def parts_with(self, indexes: range) -> Iterator[tuple[PendingBatch, range]]:
         """The parts that hold some of these records, with the records' indexes in each part."""
         bounds = self._bounds
-        first, last = bisect_right(bounds, indexes.start) - 1, bisect_left(bounds, indexes.stop)
+        first = bisect_right(bounds, indexes.start) - 1
+        last = bisect_left(bounds, indexes.stop)
         for start, stop in pairwise(bounds[first : last + 1]):
             if within := range(max(indexes.start - start, 0), min(indexes.stop, stop) - start):
                 yield self.parts[start], within
@@ -120,8 +121,10 @@ class PendingBatch:
         for index, record in enumerate(self.records):
             size = record_size(record[1], record[2]) + (headers_size(record[3]) if len(record) == 4 else 0)
             if part is None or index in boundaries or not part.fits(size, limit):
-                part = self.parts[index] = PendingBatch()
-                part.attempts, part.compression = self.attempts, self.compression
+                part = PendingBatch()
+                self.parts[index] = part
+                part.attempts = self.attempts
+                part.compression = self.compression
             part.add(record, size)
         self._bounds = (*self.parts, len(self.records))
         for indexes in self.awaited:
@@ -172,7 +175,8 @@ class Delivery:
         return base + index if base >= 0 else -1
 
     def _locate(self) -> tuple[PendingBatch, int]:
-        batch, index = self._batch, self._index
+        batch = self._batch
+        index = self._index
         while batch.parts:
             batch, (index,) = next(batch.parts_with(range(index, index + 1)))
         return batch, index

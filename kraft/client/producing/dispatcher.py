@@ -75,7 +75,8 @@ class Wait:
     def __init__(self, connection: Connection, lanes: list[Lane], now: float) -> None:
         self.connection = connection
         self.lanes = lanes
-        self.began = self.looked_at = now
+        self.began = now
+        self.looked_at = now
 
 
 class Dispatcher[L: Lane]:
@@ -106,14 +107,19 @@ class Dispatcher[L: Lane]:
         """Hurry a lane within the linger time."""
         self.lingering[lane] = None
         if self.linger_timer is None:
-            loop, linger = asyncio.get_running_loop(), self.context.options.linger
-            self.loop, self._linger_ends = loop, loop.time() + linger
+            loop = asyncio.get_running_loop()
+            linger = self.context.options.linger
+            self.loop = loop
+            self._linger_ends = loop.time() + linger
             self.linger_timer = (
                 loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
             )
 
     def _end_linger(self) -> None:
-        lanes, self.lingering, self.linger_timer, self._linger_ends = self.lingering, {}, None, math.inf
+        lanes = self.lingering
+        self.lingering = {}
+        self.linger_timer = None
+        self._linger_ends = math.inf
         for lane in lanes:
             lane.hurry()
         self._dispatch()
@@ -128,8 +134,11 @@ class Dispatcher[L: Lane]:
         """Cancel all timers and tasks, after the lanes have stopped. Returns the tasks."""
         for timer in filter(None, (self.linger_timer, self._stall_timer)):
             timer.cancel()
-        self.linger_timer, self.lingering, self._linger_ends = None, {}, math.inf
-        self._stall_timer, self._waits = None, {}
+        self.linger_timer = None
+        self.lingering = {}
+        self._linger_ends = math.inf
+        self._stall_timer = None
+        self._waits = {}
         for task in self._tasks:
             task.cancel()
         return list(self._tasks)
@@ -137,8 +146,10 @@ class Dispatcher[L: Lane]:
     # -- requests ---------------------------------------------------------------------------------
 
     def _dispatch(self) -> None:
-        lanes, self._due = self._due, {}
-        cluster, now = self.context.cluster, asyncio.get_running_loop().time()
+        lanes = self._due
+        self._due = {}
+        cluster = self.context.cluster
+        now = asyncio.get_running_loop().time()
         anonymous: list[Lane] = []
         leaderless: list[Lane] = []
         by_leader: dict[int, list[Lane]] = defaultdict(list)
@@ -176,7 +187,8 @@ class Dispatcher[L: Lane]:
                 return
             taken: list[Lane] = []
             parts: list[ProducePartition] = []
-            size, position = 0, 0
+            size = 0
+            position = 0
             for lane in lanes:
                 if (batch := lane.next_batch()) is not None:
                     size += len(batch) + len(lane.topic) + _PART_OVERHEAD
@@ -245,7 +257,8 @@ class Dispatcher[L: Lane]:
 
     def _hold(self, lanes: list[Lane], work: Callable[[_Held], Coroutine[Any, Any, None]]) -> None:
         held = _Held(lanes)
-        held.task = task = self._spawn(work(held))
+        task = self._spawn(work(held))
+        held.task = task
         for lane in lanes:
             lane.holder = task
         task.add_done_callback(partial(self._release, held))
@@ -282,7 +295,8 @@ class Dispatcher[L: Lane]:
 
     async def _find_leaders(self, pause: float, held: _Held) -> None:
         """Pause, and look up the leaders if the known leader of a lane is missing or has failed."""
-        cluster, clock = self.context.cluster, asyncio.get_running_loop().time
+        cluster = self.context.cluster
+        clock = asyncio.get_running_loop().time
         await asyncio.sleep(pause)
         cause: Cause | None = None
         if doubting := [each for each in held.lanes if each.doubts_leader]:
@@ -291,7 +305,8 @@ class Dispatcher[L: Lane]:
                     await cluster.refresh(each.topic for each in doubting)
             except CONNECTION_FAILURES as failure:
                 cause = failure
-        now, pauses = clock(), defaultdict(list)
+        now = clock()
+        pauses = defaultdict(list)
         for lane in held.lanes:
             if now >= lane.deadline:
                 lane.time_out()
@@ -310,7 +325,8 @@ class Dispatcher[L: Lane]:
 
     def _retry(self, lanes: Iterable[Lane], cause: Cause) -> None:
         """Lanes that have failed equally often get the same pause, and so stay together."""
-        now, pauses = asyncio.get_running_loop().time(), defaultdict(list)
+        now = asyncio.get_running_loop().time()
+        pauses = defaultdict(list)
         for lane in lanes:
             pauses[lane.pause_for_retry(cause, now)].append(lane)
         for seconds, group in pauses.items():
@@ -328,10 +344,14 @@ class Dispatcher[L: Lane]:
 
     def _look_for_stalls(self, moment: float) -> None:
         """A paused broker keeps its connections open, so a long wait is the only sign of it."""
-        now, pause = max(moment, asyncio.get_running_loop().time()), self.context.options.stall_check
-        self._stall_timer, stalled = None, []
+        now = max(moment, asyncio.get_running_loop().time())
+        pause = self.context.options.stall_check
+        self._stall_timer = None
+        stalled = []
         for wait in [each for each in self._waits if each.looked_at + pause <= now]:
-            wait.looked_at, connection, lanes = now, wait.connection, _waiting(wait)
+            wait.looked_at = now
+            connection = wait.connection
+            lanes = _waiting(wait)
             for lane in lanes:  # a throttled connection makes progress, at the pace of its quota
                 lane.note_progress(min(now, connection.throttled_until))
             # On a slow network, a request may wait long behind earlier requests.

@@ -64,11 +64,13 @@ class Lane:
         self._dispatcher = dispatcher or Dispatcher(context)
         self._storage_refusal = float("-inf"), ""
         """Loop time and reason of the last KAFKA_STORAGE_ERROR, which may explain a timeout."""
-        options, transactional = context.options, context.transactional_id is not None
+        options = context.options
+        transactional = context.transactional_id is not None
         self.queue = BatchQueue(
             options.batch_size, options.compression, context.released, transactional=transactional
         )
-        self._waiting, self._sealed = self.queue.waiting, self.queue.sealed
+        self._waiting = self.queue.waiting
+        self._sealed = self.queue.sealed
         self.in_flight: deque[Wait] = deque()
         """The unanswered requests, for the oldest sealed batches."""
         self.holder: asyncio.Task[None] | Wait | None = None
@@ -172,7 +174,8 @@ class Lane:
 
     async def abandon(self, error: KafkaError, patience: float) -> None:
         """End the lane. Unsent batches fail with `error`; batches in flight get `patience` seconds."""
-        self.failure, self._has_ended = error, True
+        self.failure = error
+        self._has_ended = True
         self.queue.fail_waiting(error)
         if self._sealed and patience > 0:
             with suppress(TimeoutError):
@@ -182,7 +185,8 @@ class Lane:
 
     def stop(self, error: KafkaError) -> None:
         """End the lane at once, and fail all its batches."""
-        self.failure, self._has_ended = error, True
+        self.failure = error
+        self._has_ended = True
         self._fail_all(error)
 
     def restart(self, error: KafkaError) -> None:
@@ -193,14 +197,17 @@ class Lane:
 
     def _fail_all(self, error: KafkaError) -> None:
         self.in_flight.clear()
-        self.holder = self._refusal = None
+        self.holder = None
+        self._refusal = None
         self.queue.fail_all(error)
         self._rest()
 
     def _rest(self) -> None:
         """Note that the lane is empty."""
-        self._is_identified = self._is_hurried = False
-        self._retries = self._lookups = None
+        self._is_identified = False
+        self._is_hurried = False
+        self._retries = None
+        self._lookups = None
         if self.failure is None:
             self._dispatcher.active.pop(self, None)
         while self._waiters:
@@ -255,7 +262,8 @@ class Lane:
 
     def _begin_anew(self) -> None:
         """Send the remaining batches at once, under the present producer id and epoch."""
-        self._is_identified, self._is_hurried = False, True
+        self._is_identified = False
+        self._is_hurried = True
         if self.is_empty:
             self._rest()
 
@@ -265,7 +273,8 @@ class Lane:
             identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
         if self.queue.identify(identity) or now - self._last_progress > _LONG_IDLE:
             self._window = 1
-        self._last_progress, self._is_identified = now, True
+        self._last_progress = now
+        self._is_identified = True
 
     def choose_leader(self) -> Leader | None:
         """The leader for the next requests, from the cached metadata."""
@@ -320,7 +329,8 @@ class Lane:
         return None
 
     def _acknowledge(self, base_offset: int, now: float) -> None:
-        self._last_progress, self._window = now, MAX_IN_FLIGHT
+        self._last_progress = now
+        self._window = MAX_IN_FLIGHT
         self._retries = None  # a busy lane meets each failover with brief pauses
         batch = self.queue.acknowledge_oldest(base_offset)
         if self._context.acknowledged is not ignore:
@@ -336,11 +346,15 @@ class Lane:
         error = KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or reason}")
         if code not in _BAD_RECORDS + _BAD_SEQUENCE:
             raise error
-        self._refusal, self._refused_with = (error, result), len(self.in_flight)
+        self._refusal = (error, result)
+        self._refused_with = len(self.in_flight)
 
     def _recover(self, error: KafkaError, result: ProduceResult) -> None:
         """Continue after the oldest batch was refused, or raise the error to fail all batches."""
-        refused, self._window, self._refusal, self._is_hurried = self._sealed[0], 1, None, True
+        refused = self._sealed[0]
+        self._window = 1
+        self._refusal = None
+        self._is_hurried = True
         is_certain = not any(batch.attempts for batch in self._sealed)
         isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
         if error.code in _TOO_LARGE and len(refused.records) > 1:
@@ -363,7 +377,8 @@ class Lane:
         """Give up the requests in flight, and return the seconds until all sealed batches go again."""
         self.in_flight.clear()
         options = self._context.cluster.options
-        self._refusal = self._lookups = None
+        self._refusal = None
+        self._lookups = None
         # CONCURRENT_TRANSACTIONS means that markers are being written; the leader has not changed.
         self._failed_leader = None if cause is ErrorCode.CONCURRENT_TRANSACTIONS else self._leader
         self._retries = self._retries or Backoff(options.retry)
@@ -399,7 +414,8 @@ class Lane:
             error = failure
         else:
             error = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, repr(failure))
-            error.__cause__, self._has_ended = failure, True
+            error.__cause__ = failure
+            self._has_ended = True
         self._has_ended |= context.transactional_id is not None or self._epoch_bumps >= _MAX_EPOCH
         if not self._take_back_sequences(error):
             # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).

@@ -178,21 +178,24 @@ class Outbox:
 
     def _begin_batch(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
         """While the linger timer runs, a lane's first batch needs no timer, and so no event loop."""
-        dispatcher, known = self._dispatcher, self._cluster.topics.get(topic)
+        dispatcher = self._dispatcher
+        known = self._cluster.topics.get(topic)
         if dispatcher.linger_timer is None or known is None or topic not in self.rotation:
             return False
         if partition is None:
             partition = self.rotate(topic, len(known.partitions))
         elif partition >= len(known.partitions):
             return False
-        lane, batch = self._lane(topic, partition), PendingBatch(dispatcher.loop)
+        lane = self._lane(topic, partition)
+        batch = PendingBatch(dispatcher.loop)
         batch.records.append(record)
         batch.size += size
         queue = lane.queue
         # As in `append`, no call lies between the checks and the change.
         if dispatcher.linger_timer is None or queue.waiting or lane.failure or batch.size > queue.batch_size:
             return False
-        dispatcher.lingering[lane] = dispatcher.active[lane] = None
+        dispatcher.lingering[lane] = None
+        dispatcher.active[lane] = None
         self._buffered += size
         queue.waiting.append(batch)
         return True
@@ -213,7 +216,8 @@ class Outbox:
         """
         lane = self._lane(topic, partition)
         totals = [0, *accumulate(sizes)]
-        places, start = [], 0
+        places = []
+        start = 0
         while start < len(records):
             batch = lane.batch_for(sizes[start], lingers=lingers)
             first = len(batch.records)
@@ -237,7 +241,8 @@ class Outbox:
             if self._closed:
                 raise closed()
             context = replace(self._dispatcher.context, released=partial(self._released, topic=topic))
-            lane = self._lanes[topic, partition] = Lane(context, topic, partition, self._dispatcher)
+            lane = Lane(context, topic, partition, self._dispatcher)
+            self._lanes[topic, partition] = lane
         return lane
 
     def hurry(self, *partitions: tuple[str, int]) -> None:
@@ -268,7 +273,8 @@ class Outbox:
         count = len(known.partitions) if known is not None else await self._cluster.partition_count(topic)
         if key is not None:
             return partition_for_key(key, count)
-        current = self.rotation[topic] = self.rotation.get(topic, 0) % count
+        current = self.rotation.get(topic, 0) % count
+        self.rotation[topic] = current
         lane = self._lanes.get((topic, current))
         stays = lane is None or (lane.is_filling if size is None else size <= lane.queue.room)
         if stays and (count == 1 or self._cluster.known_leader(topic, current) is not None):
@@ -301,7 +307,8 @@ class Outbox:
     async def abandon(self, error: KafkaError, patience: float) -> None:
         """Drop unsent records and all sequence numbers. Batches in flight get `patience` seconds in total."""
         deadline = asyncio.get_running_loop().time() + patience
-        lanes, self._lanes = self._lanes, {}
+        lanes = self._lanes
+        self._lanes = {}
         try:
             for lane in lanes.values():
                 await lane.abandon(error, max(0.0, deadline - asyncio.get_running_loop().time()))

@@ -20,7 +20,8 @@ def elements(data: bytes) -> list[Element]:
     while start < len(data):
         if start + 2 > len(data):
             raise ValueError("a DER element is incomplete")
-        size, content = data[start + 1], start + 2
+        size = data[start + 1]
+        content = start + 2
         if size & 0x80:
             content += size & 0x7F
             size = int.from_bytes(data[start + 2 : content])

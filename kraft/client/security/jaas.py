@@ -125,7 +125,8 @@ class _Parser:
         return token.text
 
     def _scan(self) -> Iterator[_Token]:
-        position, may_be_bare = 0, False
+        position = 0
+        may_be_bare = False
         while position < len(self._text):
             bare = _BARE_VALUE.match(self._text, position) if may_be_bare else None
             found = bare or _TOKEN.match(self._text, position)

@@ -13,7 +13,8 @@ from typing import Final, NamedTuple
 from kraft.client.security.der import elements, only_element
 
 MAGIC: Final = b"\xfe\xed\xfe\xed"
-_KEY_ENTRY, _CERTIFICATE_ENTRY = 1, 2
+_KEY_ENTRY = 1
+_CERTIFICATE_ENTRY = 2
 _DIGEST_SIZE: Final = 20
 _DIGEST_SALT: Final = b"Mighty Aphrodite"
 _KEY_PROTECTOR: Final = bytes.fromhex("2b060104012a02110101")
@@ -40,7 +41,8 @@ class _Reader:
         self.position = 0
 
     def take(self, size: int) -> bytes:
-        start, self.position = self.position, self.position + size
+        start = self.position
+        self.position = self.position + size
         if self.position > len(self._data):
             raise ValueError("the file is incomplete")
         return self._data[start : self.position]
@@ -57,10 +59,12 @@ class _Reader:
 def parse_jks(data: bytes, password: str | None) -> JavaKeyStore:
     """Parse a file. As in Java, the digest is not checked without a password. Raises ValueError."""
     reader = _Reader(data)
-    magic, version = reader.take(4), reader.number()
+    magic = reader.take(4)
+    version = reader.number()
     if magic != MAGIC or version not in {1, 2}:
         raise ValueError("the version of the format is unknown")
-    keys, trusted = [], []
+    keys = []
+    trusted = []
     for _ in range(reader.number()):
         kind = reader.number()
         reader.take(reader.number(2) + 8)  # the alias and the time of creation
@@ -71,7 +75,8 @@ def parse_jks(data: bytes, password: str | None) -> JavaKeyStore:
             trusted.append(reader.certificate(version))
         else:
             raise ValueError("an entry is damaged")
-    signed, digest = data[: reader.position], reader.take(_DIGEST_SIZE)
+    signed = data[: reader.position]
+    digest = reader.take(_DIGEST_SIZE)
     if password and not hmac.compare_digest(digest, _sha1(_encoded(password) + _DIGEST_SALT + signed)):
         raise ValueError("the password is wrong, or the file is damaged")
     return JavaKeyStore(tuple(keys), tuple(trusted))
@@ -82,8 +87,11 @@ def private_key(entry: KeyEntry, password: str) -> bytes:
     fields = elements(only_element(entry.protected_key).content)
     if len(fields) != 2 or [each.content for each in elements(fields[0].content)[:1]] != [_KEY_PROTECTOR]:
         raise ValueError("the key is encrypted in an unknown way")
-    secret, body = _encoded(password), fields[1].content
-    block, encrypted, check = body[:_DIGEST_SIZE], body[_DIGEST_SIZE:-_DIGEST_SIZE], body[-_DIGEST_SIZE:]
+    secret = _encoded(password)
+    body = fields[1].content
+    block = body[:_DIGEST_SIZE]
+    encrypted = body[_DIGEST_SIZE:-_DIGEST_SIZE]
+    check = body[-_DIGEST_SIZE:]
     stream = bytearray()
     while len(stream) < len(encrypted):
         block = _sha1(secret + block)

@@ -105,7 +105,8 @@ class KerberosLogin:
 
     def note_accepted(self, principal: str) -> None:
         """Record a login that has succeeded."""
-        self._accepted_as, self.unanswered = principal, None
+        self._accepted_as = principal
+        self.unanswered = None
 
     async def open(self, service: str) -> _Opening:
         """Get a ticket for `name/host`. Raises SecurityError, or NoCredentialsError if that may pass."""
@@ -124,7 +125,8 @@ class KerberosLogin:
         except (ImportError, OSError) as error:
             raise SecurityError(f"The library gssapi cannot be loaded: {error}.") from error
 
-        credentials, cache = None, self._cache() if self._identity.keytab else None
+        credentials = None
+        cache = self._cache() if self._identity.keytab else None
         try:
             credentials = self._credentials(raw, self._store(cache))
             host_based = service.replace("/", "@", 1).encode()
@@ -161,7 +163,8 @@ class KerberosLogin:
         return _CACHES[digest]
 
     def _failure(self, error: Any, service: str, *, has_credentials: bool) -> Exception:
-        failure, what = gss.failure_of(error), f"Kerberos ticket for {service}: {gss.reason_of(error)}"
+        failure = gss.failure_of(error)
+        what = f"Kerberos ticket for {service}: {gss.reason_of(error)}"
         if failure in _PASSING:
             return NoCredentialsError(f"No {what}. {_CHECK_KDC}")
         if failure is Failure.CLOCK_SKEW:
@@ -193,7 +196,8 @@ class _BrokerLogin:
 
     async def authenticate(self, exchange: SaslExchange) -> None:
         """Present the ticket, and verify that the broker has the service's key."""
-        opening, self._opening = self._opening or await self._login.open(self._service), None
+        opening = self._opening or await self._login.open(self._service)
+        self._opening = None
         from gssapi import raw
 
         try:

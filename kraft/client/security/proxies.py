@@ -30,8 +30,11 @@ def proxy_for(url: str, environment: Mapping[str, str]) -> Proxy | None:
 
     As in Java, loopback is reached directly unless `http.nonProxyHosts` is set and empty.
     """
-    parts, java = urlsplit(url), dict(_PROPERTY.findall(environment.get("KAFKA_OPTS", "")))
-    scheme, host, excepted = parts.scheme, parts.hostname or "", java.get("http.nonProxyHosts")
+    parts = urlsplit(url)
+    java = dict(_PROPERTY.findall(environment.get("KAFKA_OPTS", "")))
+    scheme = parts.scheme
+    host = parts.hostname or ""
+    excepted = java.get("http.nonProxyHosts")
     if excepted != "" and _is_among(host, "localhost,127.0.0.0/8,::1"):
         return None
     if given := java.get(f"{scheme}.proxyHost"):

@@ -70,7 +70,9 @@ class SaslSession:
             _log.info("a re-authentication has failed, so its connection is closed: %s", error)
             self._transport.abort()  # the next connection reports a permanent failure
             return
-        held, self._held, self.renewal = self._held, [], None
+        held = self._held
+        self._held = []
+        self.renewal = None
         if not self._transport.is_closing():
             self._transport.writelines(held)
 

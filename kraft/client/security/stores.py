@@ -113,7 +113,8 @@ def _read_pkcs12(
 
 def _own_chain(certificates: list[Certificate]) -> list[Certificate]:
     """The first certificate and its issuers, in order. The file may have trusted certificates too."""
-    chain, others = certificates[:1], certificates[1:]
+    chain = certificates[:1]
+    others = certificates[1:]
     while chain and (issuer := _canonical((last := chain[-1]).issuer)) != _canonical(last.subject):
         issuers = [each for each in others if _canonical(each.subject) == issuer and each not in chain]
         if not issuers:

@@ -104,9 +104,11 @@ class TokenEndpoint:
     def _post(self, url: SplitResult, proxy: Proxy | None) -> tuple[int, HTTPMessage, bytes]:
         try:
             with closing(self._connection(url, proxy)) as connection:
-                path, headers = (url.path or "/") + (f"?{url.query}" if url.query else ""), self._headers
+                path = (url.path or "/") + (f"?{url.query}" if url.query else "")
+                headers = self._headers
                 if proxy is not None and url.scheme == "http":
-                    path, headers = f"http://{url.netloc}{path}", {**headers, **proxy.headers}
+                    path = f"http://{url.netloc}{path}"
+                    headers = {**headers, **proxy.headers}
                 connection.request("POST", path, self._form, headers)
                 with connection.getresponse() as response:
                     return response.status, response.headers, response.read(MAX_ANSWER_BYTES)

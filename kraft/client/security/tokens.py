@@ -78,7 +78,8 @@ class TokenLogin:
         """Fetch a token if a new token is due. If the function fails, a valid token stays in use."""
         loop = asyncio.get_running_loop()
         if self._loop is None or self._loop.is_closed():
-            self._loop, self._fetching = loop, asyncio.Lock()
+            self._loop = loop
+            self._fetching = asyncio.Lock()
         elif self._loop is not loop:
             return  # a heartbeat thread uses the current token: the function may need the client's loop
         async with self._fetching:
@@ -107,7 +108,8 @@ class TokenLogin:
             try:
                 token = _parse_result(await self._call(deadline))
             except IssuerBusyError as error:
-                self._failure, self._cause = error.message, error.__cause__
+                self._failure = error.message
+                self._cause = error.__cause__
                 pause = self._backoff.fail(now(), error.wait)
                 RETRIES.info("no token, and no new attempt for %.1f s. %s", pause, error)
             else:
@@ -146,7 +148,8 @@ class TokenLogin:
                 passing = ConnectionError if self._was_accepted else LoginDelayError
                 raise passing(refusal.message) from refusal
             raise
-        self._was_accepted, self._refused_since = True, math.inf
+        self._was_accepted = True
+        self._refused_since = math.inf
 
     def _may_pass(self, refused: _Token, reason: str) -> bool:
         """Whether a new token may succeed.

@@ -125,9 +125,12 @@ def read_acquired(
     max_unpacked: int | None = None,
 ) -> Acquired:
     """Find the records of ascending `ranges`, each with its delivery count, in a response's batches."""
-    found, problem = Acquired([], [], [], ""), "the response lacks the records"
+    found = Acquired([], [], [], "")
+    problem = "the response lacks the records"
     batches = _batches(memoryview(data), max_unpacked)
-    end, epoch, content = -1, 0, None
+    end = -1
+    epoch = 0
+    content = None
     for offsets, count in ranges:
         position = offsets.start
         while position < offsets.stop:

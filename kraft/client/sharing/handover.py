@@ -58,7 +58,8 @@ class Handover:
             if new is not None and new.is_open and now < new.login_ages.renew_at:
                 return new
         self._cluster.close_purpose(self.purpose)
-        self.connecting, self.retry_at = None, now + self._backoff.fail(now)
+        self.connecting = None
+        self.retry_at = now + self._backoff.fail(now)
         return None
 
     def cancel(self) -> None:

@@ -24,10 +24,12 @@ from typing import NamedTuple
 
 from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, PartitionId
 
-GAP, RENEW = 0, 4
+GAP = 0
+RENEW = 4
 """The acknowledgement types beside those of `Outcome`."""
 
-_RENEWALS_PER_LOCK, _RENEWALS_PER_GRACE = 3, 5
+_RENEWALS_PER_LOCK = 3
+_RENEWALS_PER_GRACE = 5
 _CLAIM_PAUSE = 0.1
 """Seconds before a partition's claims are repeated, while its leader is unknown or is loading."""
 
@@ -137,7 +139,8 @@ class Locks:
 
     def set_grace(self, grace: float) -> list[Delivery]:
         """Take the broker's grace. Returns the deliveries that are lost, because it takes no claims."""
-        was_unknown, self.grace = self.grace is None, grace
+        was_unknown = self.grace is None
+        self.grace = grace
         return self.lose() if was_unknown and not grace else []
 
     def _held_until(self, asked_at: float, locked_at: float) -> float:
@@ -149,13 +152,19 @@ class Locks:
         self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0, epoch: int = -1
     ) -> list[Delivery]:
         """Take the records of a fetch that has `waited` in a leader epoch. Returns their lost deliveries."""
-        known, self._used[place] = self._open.setdefault(place, {}), None
+        known = self._open.setdefault(place, {})
+        self._used[place] = None
         lost = self._lose([known[each.offset] for each in acquired.deliveries if each.offset in known])
-        held_until, can_claim = self._held_until(now - waited, now), bool(self.grace)
+        held_until = self._held_until(now - waited, now)
+        can_claim = bool(self.grace)
         for each in acquired.deliveries:
-            each.held_until, each.clock, each.can_claim = held_until, self._clock, can_claim
-            each.lock_epoch, each.late_from = epoch, held_until
-            known[each.offset], self._renewed_at[each] = each, now
+            each.held_until = held_until
+            each.clock = self._clock
+            each.can_claim = can_claim
+            each.lock_epoch = epoch
+            each.late_from = held_until
+            known[each.offset] = each
+            self._renewed_at[each] = now
         if held_until < now + 2 * self._interval:
             for each in acquired.deliveries:
                 self._queue_for(each)
@@ -183,7 +192,8 @@ class Locks:
 
     def _queue_for(self, delivery: Delivery) -> None:
         """Queue the delivery's outcome, or else its renewal."""
-        offset, kind = delivery.offset, delivery.outcome or RENEW
+        offset = delivery.offset
+        kind = delivery.outcome or RENEW
         self._queue(delivery.partition_id, Acknowledgement(offset, offset, kind, delivery))
 
     def _queue(self, place: PartitionId, acknowledgement: Acknowledgement) -> None:
@@ -219,13 +229,16 @@ class Locks:
 
     def confirm(self, listed: list[Acknowledgement], sent_at: float = 0.0, epoch: int = -1) -> bool:
         """Record one partition's applied acknowledgements. Returns whether a doubt has ended."""
-        held_until, now, ends_doubt = self._held_until(sent_at, sent_at), self._clock(), False
+        held_until = self._held_until(sent_at, sent_at)
+        now = self._clock()
+        ends_doubt = False
         for _, _, kind, delivery in listed:
             if delivery is None or not self._has(delivery):
                 continue
             if kind == RENEW:
                 ends_doubt |= delivery.held_until <= now
-                delivery.held_until = delivery.late_from = held_until
+                delivery.held_until = held_until
+                delivery.late_from = held_until
                 delivery.lock_epoch = max(delivery.lock_epoch, epoch)
             else:
                 delivery.is_confirmed = True
@@ -281,20 +294,24 @@ class Locks:
             return [], self.lose([place])
         known = to._open.get(place, {})
         lost = self._lose([each for each in self._open[place].values() if each.offset in known])
-        end, moved = self._doubts.get(place, now + self.duration), self._remove(place)
+        end = self._doubts.get(place, now + self.duration)
+        moved = self._remove(place)
         to.duration = min(to.duration, self.duration)
         if moved:
             to._put_in_doubt(place, moved, end)
         return moved, lost
 
     def _put_in_doubt(self, place: PartitionId, deliveries: list[Delivery], end: float) -> None:
-        known, now = self._open.setdefault(place, {}), self._clock()
+        known = self._open.setdefault(place, {})
+        now = self._clock()
         for each in deliveries:
-            known[each.offset], each.held_until = each, -math.inf
+            known[each.offset] = each
+            each.held_until = -math.inf
             if each.outcome is None:
                 self._renewed_at[each] = now
             self._queue_for(each)
-        self._doubts[place], self._used[place] = end, None
+        self._doubts[place] = end
+        self._used[place] = None
 
     def give_up(self, now: float) -> list[Delivery]:
         """Lose the locks that have been in doubt for a lock time, and return their deliveries."""
@@ -336,6 +353,7 @@ def merged(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int]]
     for each in listed[1:]:
         if each.first != last + 1 or each.kind != kind:
             yield first, last, [kind]
-            first, kind = each.first, each.kind
+            first = each.first
+            kind = each.kind
         last = each.last
     yield first, last, [kind]

@@ -64,7 +64,9 @@ class ShareMember:
         """Asked for each partition, and again after `reroute`."""
         self.on_held: list[Callable[[], object]] = []
         """Called when locks that were in doubt are held again; see `Delivery.is_held`."""
-        self._on_records, self._on_lost, self._on_failure = on_records, on_lost, on_failure
+        self._on_records = on_records
+        self._on_lost = on_lost
+        self._on_failure = on_failure
         self._membership = ShareMembership(cluster, options.group_id, self.reroute)
         self.member_id = self._membership.member_id
         self._routes = Routes(cluster, options.group_id, self.reroute)
@@ -85,7 +87,9 @@ class ShareMember:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._stepped = asyncio.Event()
-        self._needs_routes = self._is_closing = self._is_closed = False
+        self._needs_routes = False
+        self._is_closing = False
+        self._is_closed = False
 
     def subscribe(self, topics: Iterable[str], ranks: Mapping[str, int] | None = None) -> None:
         """Replace the topics. The deliveries of a former topic keep their locks until they are settled.
@@ -308,9 +312,11 @@ class ShareMember:
             self._on_failure(error)
 
     def _step(self) -> None:
-        self._soon, now = None, self._loop.time()
+        self._soon = None
+        now = self._loop.time()
         if self._timer is None and self._timer_at < math.inf:  # uvloop's timers may be a millisecond early
-            now, self._timer_at = max(now, self._timer_at), math.inf
+            now = max(now, self._timer_at)
+            self._timer_at = math.inf
         for session in self._sessions.values():
             try:
                 session.collect(now)
@@ -329,14 +335,16 @@ class ShareMember:
         if moment < self._timer_at:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer, self._timer_at = self._loop.call_at(moment, self._ring), moment
+            self._timer = self._loop.call_at(moment, self._ring)
+            self._timer_at = moment
 
     def _ring(self) -> None:
         self._timer = None
         self.wake()
 
     def _route(self, now: float) -> None:
-        self._needs_routes, membership = False, self._membership
+        self._needs_routes = False
+        membership = self._membership
         places = membership.assignment
         if places and self.options.ignores_assignment:
             places = tuple(sorted({*places, *self._routes.partitions_of(membership.topics)}))

@@ -30,9 +30,11 @@ from kraft.client.sharing.deliveries import PartitionId
 OWN_FEATURE = "cluster.version"
 """The feature by which a client recognises kraft-node."""
 
-_JOIN, _LEAVE = 0, -1
+_JOIN = 0
+_LEAVE = -1
 _EXPELLED = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND)
-_FIRST_INTERVAL, _GROWTH = 0.01, 1.5
+_FIRST_INTERVAL = 0.01
+_GROWTH = 1.5
 """Seconds to the first heartbeat after a change, and the growth of that interval. A coordinator assigns a new
 partition only after it has stored the partition's state."""
 _LEAVE_TIMEOUT = 1.0
@@ -72,7 +74,8 @@ class ShareMembership:
     def subscribe(self, topics: tuple[str, ...]) -> None:
         """Replace the topics, and notify the coordinator at once."""
         if topics != self.topics:
-            self.topics, self._interval = topics, _FIRST_INTERVAL
+            self.topics = topics
+            self._interval = _FIRST_INTERVAL
             self._bell.ring()
 
     async def share_version(self) -> int:
@@ -109,7 +112,8 @@ class ShareMembership:
                 await self._beat()
 
     async def _beat(self) -> None:
-        options, backoff = self._cluster.options, Backoff(self._cluster.options.retry)
+        options = self._cluster.options
+        backoff = Backoff(self._cluster.options.retry)
         while True:
             self._has_asked = True
             try:
@@ -133,7 +137,8 @@ class ShareMembership:
         log = self._cluster.events.log
         if code in _EXPELLED and self.is_member:
             log(GROUPS, logging.INFO, "joining share group %s again: %s", self._group_id, code.name)
-            self._epoch, self._interval = _JOIN, _FIRST_INTERVAL
+            self._epoch = _JOIN
+            self._interval = _FIRST_INTERVAL
             return
         if code is not ErrorCode.NONE:
             reason = response.error_message or "no reason was given"
@@ -162,7 +167,8 @@ class ShareMembership:
         """Try once to leave the group. `keep` must have ended."""
         timeout = min(_LEAVE_TIMEOUT, self._cluster.options.request_timeout)
         if self._has_asked:
-            self._has_asked, self._epoch = False, _JOIN
+            self._has_asked = False
+            self._epoch = _JOIN
             with suppress(KafkaError, *CONNECTION_FAILURES):
                 async with asyncio.timeout(2 * timeout):
                     connection = await self._coordinator.connection()

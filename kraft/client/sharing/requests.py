@@ -15,7 +15,9 @@ from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import Outcome, PartitionId
 from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements, merged
 
-_OPENING, _CLOSING, _LAST_EPOCH = 0, -1, 2**31 - 1
+_OPENING = 0
+_CLOSING = -1
+_LAST_EPOCH = 2**31 - 1
 _NO_REPORT = ("", 0)
 """A report has the id of the group member, and the number of its locks."""
 _FAILURES = (Outcome.RELEASE, Outcome.REJECT)
@@ -40,10 +42,12 @@ class SessionRequests:
 
     def reset(self) -> None:
         """Let the next fetch open a new share session."""
-        self._epoch, self.partitions = _OPENING, ()
+        self._epoch = _OPENING
+        self.partitions = ()
 
     def _next_epoch(self) -> int:
-        epoch, self._epoch = self._epoch, self._epoch % _LAST_EPOCH + 1
+        epoch = self._epoch
+        self._epoch = self._epoch % _LAST_EPOCH + 1
         return epoch
 
     def fetch(
@@ -54,8 +58,10 @@ class SessionRequests:
         reports: Mapping[PartitionId, tuple[str, int]] = MappingProxyType({}),
     ) -> ShareFetchRequest:
         """Make a fetch from the `wanted` partitions, to which acknowledgements and reports must belong."""
-        topic, known = ShareFetchRequest.FetchTopic, self.partitions
-        partition, batch = topic.FetchPartition, topic.FetchPartition.AcknowledgementBatch
+        topic = ShareFetchRequest.FetchTopic
+        known = self.partitions
+        partition = topic.FetchPartition
+        batch = topic.FetchPartition.AcknowledgementBatch
         self.partitions = tuple(wanted)
         is_same = self.partitions == known
         added = {} if is_same else dict.fromkeys(sorted(wanted.keys() - set(known)))
@@ -96,7 +102,8 @@ class SessionRequests:
     def acknowledge(self, acknowledgements: Acknowledgements) -> ShareAcknowledgeRequest:
         """Make a request that only acknowledges."""
         topic = ShareAcknowledgeRequest.AcknowledgeTopic
-        partition, batch = topic.AcknowledgePartition, topic.AcknowledgePartition.AcknowledgementBatch
+        partition = topic.AcknowledgePartition
+        batch = topic.AcknowledgePartition.AcknowledgementBatch
         listed = [
             topic(
                 topic_id,

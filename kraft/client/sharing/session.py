@@ -49,7 +49,8 @@ _NO_PARTITION = frozenset(
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     }
 )
-_ALARM_STEP, _ALARM_PAUSE = 0.002, 0.05
+_ALARM_STEP = 0.002
+_ALARM_PAUSE = 0.05
 """Seconds between waiting fetches that end early without records: the step of the growth, and its end."""
 
 
@@ -130,9 +131,12 @@ class ShareSession:
         self._broken_at = -math.inf
         self._sent: deque[_Sent] = deque()
         self._backoff = Backoff(owner.cluster.options.retry)
-        self._may_have_records, self._must_look = True, False
+        self._may_have_records = True
+        self._must_look = False
         self._false_alarms = 0
-        self._asked_at = self._resumes_at = self._waits_from = -math.inf
+        self._asked_at = -math.inf
+        self._resumes_at = -math.inf
+        self._waits_from = -math.inf
         self._check_at = math.inf
 
     @property
@@ -210,7 +214,8 @@ class ShareSession:
         """Take the responses that have arrived; raises the KafkaError of a permanent failure."""
         try:
             if self.connecting is not None and self.connecting.done():
-                connecting, self.connecting = self.connecting, None
+                connecting = self.connecting
+                self.connecting = None
                 self._connection = None if connecting.cancelled() else connecting.result()
                 if self._connection is not None:
                     self._connection.on_lost.append(self._owner.wake)
@@ -230,7 +235,8 @@ class ShareSession:
 
     def _check(self, now: float) -> None:
         """Notice a closed or a silent connection. A paused broker keeps its connections open."""
-        connection, options = self._connection, self._owner.cluster.options
+        connection = self._connection
+        options = self._owner.cluster.options
         if connection is not None and not self._sent:
             self._check_at = math.inf
             if not connection.is_open and not self.wanted and not self.locks.partitions:
@@ -262,8 +268,11 @@ class ShareSession:
         if new is None or self._sent:
             self._is_paused = old.login_ages.usable_until <= now < self._handover.awaited_until
             return
-        self._former_purpose, self.purpose = self.purpose, self._handover.purpose
-        self._connection, self._handover, self._is_paused = new, None, False
+        self._former_purpose = self.purpose
+        self.purpose = self._handover.purpose
+        self._connection = new
+        self._handover = None
+        self._is_paused = False
         new.on_lost.append(self._owner.wake)
         new.judge_login(now)
         self._forget_share_session()
@@ -272,7 +281,8 @@ class ShareSession:
     def _cancel_handover(self) -> None:
         if self._handover is not None:
             self._handover.cancel()
-            self._handover, self._is_paused = None, False
+            self._handover = None
+            self._is_paused = False
 
     def _close_former_connection(self) -> None:
         if self._former_purpose:
@@ -307,11 +317,13 @@ class ShareSession:
             each.response.cancel()
         self._sent.clear()
         self._forget_share_session()
-        self._connection, self._check_at = None, math.inf
+        self._connection = None
+        self._check_at = math.inf
 
     def _forget_share_session(self) -> None:
         self._requests.reset()
-        self._unreported, self._may_have_records = dict.fromkeys(self.wanted), True
+        self._unreported = dict.fromkeys(self.wanted)
+        self._may_have_records = True
 
     def _take(self, sent: _Sent, now: float) -> None:
         response = sent.response.result()
@@ -372,11 +384,13 @@ class ShareSession:
 
     def _acquire(self, results: Mapping[PartitionId, _Fetched], sent: _Sent, now: float) -> int | None:
         """Hand out a fetch's records. Returns their number, or None if there were only other offsets."""
-        deliveries, has_others = list[Delivery](), False
+        deliveries = list[Delivery]()
+        has_others = False
         # A partition that a response leaves out has succeeded without records, which is seldom news.
         places = self._names if self._owner.awaits_results else filter(self._names.__contains__, results)
         for place in places:
-            name, result = self._names[place], results.get(place)
+            name = self._names[place]
+            result = results.get(place)
             self._owner.fetched(place, code := ErrorCode.of(0 if result is None else result.error_code))
             if code in _NO_PARTITION:
                 self._doubt(place, code, now)
@@ -390,7 +404,8 @@ class ShareSession:
                 deliveries += acquired.deliveries
                 has_others |= bool(acquired.gaps or acquired.unreadable)
                 if acquired.unreadable:
-                    text, first = "cannot read %s-%d from offset %d: %s", acquired.unreadable[0].start
+                    text = "cannot read %s-%d from offset %d: %s"
+                    first = acquired.unreadable[0].start
                     self._owner.cluster.events.log(
                         GROUPS, logging.ERROR, text, *name, first, acquired.problem
                     )
@@ -409,7 +424,8 @@ class ShareSession:
     async def _read_aside(
         self, pending: asyncio.Future[ShareFetchResponse], decoded: dict[PartitionId, Acquired]
     ) -> ShareFetchResponse:
-        response, run = await pending, asyncio.get_running_loop().run_in_executor
+        response = await pending
+        run = asyncio.get_running_loop().run_in_executor
         for place, result in _by_partition(response).items():
             if place in self._names and result.acquired_records and not is_quickly_read(result.records):
                 decoder = self._owner.options.decoder
@@ -426,7 +442,8 @@ class ShareSession:
         if (gather := self._owner.options.gather) and 1 < (count or 0) < ask.records:
             self._resumes_at = max(self._resumes_at, now + gather)
         if count != 0 or now - sent.at > _ALARM_PAUSE:
-            self._false_alarms, self._waits_from = 0, -math.inf
+            self._false_alarms = 0
+            self._waits_from = -math.inf
         elif ask.wait and not was_interrupted:
             self._waits_from = sent.at + min(_ALARM_PAUSE, _ALARM_STEP * self._false_alarms)
             self._false_alarms += 1
@@ -446,8 +463,11 @@ class ShareSession:
             elif not self._requests.is_open and self.locks.partitions:
                 self._announce(now)
             elif ask is not None:
-                taken, self._names, self._asked_at = self.locks.take(), self.wanted, now
-                self._may_have_records, self._must_look = self._may_have_records or self._must_look, False
+                taken = self.locks.take()
+                self._names = self.wanted
+                self._asked_at = now
+                self._may_have_records = self._may_have_records or self._must_look
+                self._must_look = False
                 self._fetch(ask, taken, now)
             elif self._must_interrupt(recall=recall) if self._sent else self.locks.unsent:
                 taken = self.locks.take()
@@ -496,7 +516,8 @@ class ShareSession:
         self, key: ApiKey, request: object, now: float, taken: Acknowledgements, ask: Ask | None = None
     ) -> None:
         assert self._connection is not None
-        response = pending = self._connection.send(key, request)
+        response = self._connection.send(key, request)
+        pending = response
         decoded: dict[PartitionId, Acquired] = {}
         if ask is not None and self._owner.options.decoder is not None:
             response = asyncio.create_task(self._read_aside(pending, decoded))

@@ -40,7 +40,8 @@ class Upserts:
         self._versions = Versions(self._salt, are_events=keys is not None)
         self._deletions: list[pa.RecordBatch] = []
         self._deletion_bytes = 0
-        self._has_deletions = self._has_placeholders = False
+        self._has_deletions = False
+        self._has_placeholders = False
 
     def add_rows(self, batches: Sequence[pa.RecordBatch], position: int) -> None:
         """Note rows of the next data file. Decoded keys are too costly to be read a second time."""
@@ -58,7 +59,8 @@ class Upserts:
         self._has_deletions = True
         if self._deletion_bytes >= ROW_GROUP_BYTES:
             self._versions.add_new(self._deletions)
-            self._deletions, self._deletion_bytes = [], 0
+            self._deletions = []
+            self._deletion_bytes = 0
 
     def apply(
         self, progress: Progress, schema: pa.Schema, add_row: Callable[[pa.RecordBatch], None]
@@ -126,7 +128,8 @@ class Upserts:
         columns = ["_key", *_ORDER] if self._keys is None else ["_key", *_ORDER, "_error", "_headers"]
         for number in files:
             path = self._paths[number]
-            batches, deleted = self._stored.batches(path, columns), self._stored.deleted(path)
+            batches = self._stored.batches(path, columns)
+            deleted = self._stored.deleted(path)
             yield from self._from_place(number * PLACES_PER_FILE, batches, deleted)
 
     def _from_place(
@@ -139,7 +142,8 @@ class Upserts:
         order = [rows["_kafka_partition"], rows["_offset"], rows["_timestamp"].cast(pa.int64()), places]
         if self._keys is None:
             return pa.record_batch([rows["_key"], *order], schema=PLAIN_VERSIONS)
-        lacking, before = lacking_columns(rows), pa.nulls(len(rows), pa.binary())
+        lacking = lacking_columns(rows)
+        before = pa.nulls(len(rows), pa.binary())
         if lacking.null_count < len(rows):
             self._has_placeholders = True
             before = self._keys.identities(old_keys(rows["_headers"]))
@@ -176,7 +180,8 @@ def remove_truncated(stored: DataFiles, source: Source) -> Source:
 
 
 def _is_truncated(truncations: Mapping[int, Truncation], ties: list[int], rows: pa.RecordBatch) -> pa.Array:
-    times, verdicts = event_times(rows), []
+    times = event_times(rows)
+    verdicts = []
     for partition, (offset, time) in truncations.items():
         is_beside = pc.equal(rows["_kafka_partition"], partition)
         verdicts.append(pc.if_else(is_beside, pc.less(rows["_offset"], offset), pc.less(times, time)))
@@ -189,7 +194,8 @@ def without_settled_warnings(stored: DataFiles, source: Source) -> Source:
     """Forget the warnings and layouts whose rows have all been replaced."""
     if not source.warnings():
         return source
-    oldest, lacks_values = _NEVER, False
+    oldest = _NEVER
+    lacks_values = False
     for path in stored.data:
         for rows, _ in _live_rows(
             stored.batches(path, ["_timestamp", CAPTURED, "_error"]), stored.deleted(path)

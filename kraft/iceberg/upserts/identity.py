@@ -76,7 +76,8 @@ class KeyDecoder:
                 yield from payloads.decode(is_careful=self._is_careful)
 
     def _from_registry(self, keys: pa.Array) -> Iterator[DecodedRows]:
-        prefixes, numbers = pc.binary_slice(keys, 0, PREFIX_BYTES), row_numbers(len(keys))
+        prefixes = pc.binary_slice(keys, 0, PREFIX_BYTES)
+        numbers = row_numbers(len(keys))
         for prefix in prefixes.unique().to_pylist():
             if (
                 prefix not in self._decoders

@@ -94,7 +94,8 @@ class Completion:
             size += sum(map(self._most_bytes, {target, *targets[target].values()}))
             if size >= 4 * ROW_GROUP_BYTES or len(targets) >= _MOST_ROWS:
                 yield self._completed(targets)
-                targets, size = {}, 0
+                targets = {}
+                size = 0
         if targets:
             yield self._completed(targets)
 

@@ -120,7 +120,8 @@ class Versions:
         """The numbers of the files with replaced rows, each with the positions of these rows."""
         files = f"SELECT DISTINCT place // {PLACES_PER_FILE} FROM replaced WHERE place <> {DELETION}"
         for (file,) in self._run(files):
-            start, end = file * PLACES_PER_FILE, (file + 1) * PLACES_PER_FILE
+            start = file * PLACES_PER_FILE
+            end = (file + 1) * PLACES_PER_FILE
             in_file = f"SELECT place - {start} FROM replaced WHERE place >= {start} AND place < {end}"
             yield file, self._table(in_file)[0].combine_chunks()
 

@@ -3,4 +3,5 @@
 PASSWORD_FILE = "clients/passwords.json"
 """Lies below the directory of each local cluster that has run securely."""
 
-ADMIN, WRITER, READER = USERS = ("admin", "writer", "reader")
+USERS = ("admin", "writer", "reader")
+ADMIN, WRITER, READER = USERS

@@ -167,7 +167,9 @@ class LocalSecurity:
         unless_set_up: bool,
     ) -> None:
         options = ClusterOptions(LAUNCHER, security=self.launcher())
-        reason, backoff, written = "no broker responds", Backoff(), False
+        reason = "no broker responds"
+        backoff = Backoff()
+        written = False
         try:
             async with ClusterClient(self._bootstrap, options) as client, limit:
                 while True:

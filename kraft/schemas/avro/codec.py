@@ -78,7 +78,8 @@ def _written_out(types: AvroTypes, keeps_logical_type: Callable[[Definition], bo
         if isinstance(schema, str):
             if schema in named or schema not in types.named:
                 return schema
-            own = named[schema] = dict(types.named[schema])
+            own = dict(types.named[schema])
+            named[schema] = own
         else:
             own = dict(schema)
         if not keeps_logical_type(own):
@@ -96,7 +97,8 @@ def _has_valid_logical_type(schema: Definition) -> bool:
     """Avro's specification ignores an invalid logical type, and uses the underlying type."""
     if logical_type(schema) != "decimal":
         return bool(logical_type(schema))
-    precision, scale = schema.get("precision"), schema.get("scale", 0)
+    precision = schema.get("precision")
+    scale = schema.get("scale", 0)
     if type(precision) is not int or type(scale) is not int:
         return False
     most_digits = (8 * schema["size"] - 1) * math.log10(2) if schema["type"] == "fixed" else 2**31 - 1

@@ -47,7 +47,8 @@ class AvroComparison(Comparison):
 
     def judge(self, reader: Any, writer: Any) -> Rule:
         """Apply Avro's rules of schema resolution."""
-        wanted, written = self._reader.expand(reader), self._writer.expand(writer)
+        wanted = self._reader.expand(reader)
+        written = self._writer.expand(writer)
         self.budget.spend(len(wanted) + len(written))
         kind = written["type"]
         if kind == "union":
@@ -78,7 +79,8 @@ class AvroComparison(Comparison):
         return quoted(part)
 
     def _mismatch(self, reader: Any, writer: Any) -> Verdict:
-        wanted, written = self._quoted(reader), self._quoted(writer)
+        wanted = self._quoted(reader)
+        written = self._quoted(writer)
         return self.refusal(
             "TYPE_MISMATCH",
             f"the {self.reading} type {wanted} cannot read the {self.writing} type {written}",
@@ -92,7 +94,8 @@ class AvroComparison(Comparison):
         If none does, the findings of the branch with the writer's name are reported. They name a field, and
         so say more than "no branch fits".
         """
-        name, verdict = branch_name(writer), None
+        name = branch_name(writer)
+        verdict = None
         candidates = self._by_written_name(union).get(short_name(name), [])
         self.budget.spend(len(candidates))
         for branch in sorted(candidates, key=lambda candidate: branch_name(candidate) != name):
@@ -112,9 +115,11 @@ class AvroComparison(Comparison):
     def _by_written_name(self, union: list[Any]) -> dict[str, list[Any]]:
         """For the short name of a writer's type, the branches that might read the type."""
         if id(union) not in self._unions:
-            index = self._unions[id(union)] = defaultdict(list)
+            index: dict[str, list[Any]] = defaultdict(list)
+            self._unions[id(union)] = index
             for branch in union:
-                name, aliases = branch_name(branch), self._reader.expand(branch).get("aliases", ())
+                name = branch_name(branch)
+                aliases = self._reader.expand(branch).get("aliases", ())
                 self.budget.spend(1 + len(aliases))
                 promoted = [writer_type for writer_type, readers in PROMOTIONS.items() if name in readers]
                 for written_name in set(map(short_name, (name, *aliases, *promoted))):
@@ -129,7 +134,8 @@ class AvroComparison(Comparison):
         )
         self.budget.spend(sum(map(len, lists)))
         if not has_name(wanted, written["name"], aliases_are_full=True):
-            own, other = quoted(wanted["name"]), quoted(written["name"])
+            own = quoted(wanted["name"])
+            other = quoted(written["name"])
             # A printed alias without a namespace gets the namespace of its type.
             can_alias = namespace_of(written["name"]) or not namespace_of(wanted["name"])
             yield self.refusal(
@@ -155,7 +161,8 @@ class AvroComparison(Comparison):
         # A default would pass for a renamed field too, but would replace the old values.
         has_unread = written.keys() - {name for field in wanted for name in written_names(field, written)}
         for field in wanted:
-            place, sources = f".{field['name']}", list(dict.fromkeys(written_names(field, written)))
+            place = f".{field['name']}"
+            sources = list(dict.fromkeys(written_names(field, written)))
             if len(sources) == 1:
                 yield from descend(place, field["type"], written[sources[0]]["type"])
             elif sources:  # Java throws an exception
@@ -191,7 +198,8 @@ class AvroComparison(Comparison):
         def change(key: str, was: object, now: object) -> str:
             return f"{self.writing} data with the {key} {self._quoted(was)} is read with {self._quoted(now)}"
 
-        was, now = logical_type(written), logical_type(wanted)
+        was = logical_type(written)
+        now = logical_type(wanted)
         if was != now and (was, now, written["type"]) != ("uuid", "", "string"):
             problem = change("logical type", was or written["type"], now or wanted["type"])
             yield warning("LOGICAL_TYPE_CHANGED", f"{problem}, which changes its meaning", _KEEP)

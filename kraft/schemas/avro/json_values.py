@@ -144,7 +144,8 @@ class _Conversion:
             for branch in branches:
                 if (name := branch_name(branch)) in datum:
                     return name, self.of(branch, datum[name], path)
-        fitting, misfits = [], []
+        fitting = []
+        misfits = []
         for branch in branches:
             try:
                 fitting.append((branch, self.of(branch, datum, path)))
@@ -168,8 +169,10 @@ class _Conversion:
         raise max([unfit, *misfits], key=lambda misfit: len(misfit.path))
 
     def _scalar(self, schema: Definition, datum: Any, *, is_latin: bool) -> object:
-        kind, family = schema["type"], "" if self._is_default else family_of(schema)
-        is_binary, is_text = kind in ("bytes", "fixed"), isinstance(datum, str)
+        kind = schema["type"]
+        family = "" if self._is_default else family_of(schema)
+        is_binary = kind in ("bytes", "fixed")
+        is_text = isinstance(datum, str)
         if is_binary and is_text and is_latin:
             datum = datum.encode("latin-1")
         elif (family and is_text) or (family == "decimal" and type(datum) in (int, Decimal)):
@@ -233,7 +236,8 @@ def _meant_branch(fitting: list[tuple[Definition, Any]], datum: Any, path: str) 
 
 
 def _meaning(branch: Definition, datum: object) -> str:
-    kind, family = branch["type"], family_of(branch)
+    kind = branch["type"]
+    family = family_of(branch)
     is_decimal_number = family == "decimal" and not isinstance(datum, str)
     if is_decimal_number or (not family and kind in (*INTEGERS, *_FLOATS)):
         return "a number"

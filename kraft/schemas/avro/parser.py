@@ -56,7 +56,9 @@ class Parser:
 
         The defaults of a stored text are checked only with `checks_defaults`.
         """
-        self._is_stored, self._used, self._with_defaults = is_stored, {}, []
+        self._is_stored = is_stored
+        self._used = {}
+        self._with_defaults = []
         if "//" in text or "/*" in text:
             text = _TEXT_OR_COMMENT.sub(
                 lambda found: re.sub(".", " ", found[0]) if found[1] else found[0], text
@@ -160,7 +162,8 @@ class Parser:
         return field | _without(given, FIELD_KEYS)
 
     def _full_name(self, name: str, space: str) -> str:
-        space, short = namespace_of(name) if "." in name else space, self._name(short_name(name))
+        space = namespace_of(name) if "." in name else space
+        short = self._name(short_name(name))
         full = f"{space}.{short}" if space else short
         self._budget.spend(len(full) // 16)
         if len(full) > MAX_NAME_LENGTH:

@@ -71,7 +71,8 @@ class ObjectRules:
         return self._check.constraints(node for applying in found for node in applying)
 
     def _property(self, name: str) -> Rule:
-        check, writers = self._check, self._writers(name)
+        check = self._check
+        writers = self._writers(name)
         for reader in self._applying(self._wanted, name, in_doubt=True):
             verdict = yield check.pair(reader, writers)
             if verdict.refusals and name not in self._declared and not writers:
@@ -106,7 +107,8 @@ class ObjectRules:
     def _newly_required(self, name: str) -> Verdict:
         check = self._check
         problem = f"the {check.reading} version requires this property, which {check.writing} data may lack"
-        loosen, tighten = f'Remove {quoted([name])} from "required"', f'Add {quoted([name])} to "required".'
+        loosen = f'Remove {quoted([name])} from "required"'
+        tighten = f'Add {quoted([name])} to "required".'
         if any(part.has_default for part in flattened([self._own.get(name, ANYTHING)], check.budget)):
             problem += "; validators do not fill in the default"
             remedy = f"{loosen}." if check.is_backward else tighten
@@ -117,7 +119,8 @@ class ObjectRules:
 
     def _undeclared(self) -> Rule:
         """Judge the properties that neither version names. Two different patterns may match the same name."""
-        check, own_patterns = self._check, self._wanted.get("patternProperties", {})
+        check = self._check
+        own_patterns = self._wanted.get("patternProperties", {})
         own_rest = self._wanted.get("additionalProperties", ANYTHING)
         stating = [node.keywords for node in self._written.nodes]
         # Any one node describes all written objects, so take the node that says the most.
@@ -126,7 +129,8 @@ class ObjectRules:
             key=lambda stated: ("additionalProperties" in stated, "patternProperties" in stated),
             default={},
         )
-        patterns, rest = source.get("patternProperties", {}), source.get("additionalProperties", ANYTHING)
+        patterns = source.get("patternProperties", {})
+        rest = source.get("additionalProperties", ANYTHING)
         check.budget.spend(len(patterns) * (1 + len(own_patterns)))
         pairs = [(own_rest, node) for pattern, node in patterns.items() if pattern not in own_patterns]
         for pattern, reader in own_patterns.items():

@@ -135,7 +135,8 @@ class Parser:
             key: self._value(key, value, scope, f"{place[-80:]}/{key}") for key, value in valid.items()
         }
         is_only_reference = "$ref" in valid and scope.draft.number < 2019
-        node = self._nodes[id(given)] = Node({} if is_only_reference else _constraints(keywords))
+        node = Node({} if is_only_reference else _constraints(keywords))
+        self._nodes[id(given)] = node
         node.title = valid.get("title", "")
         node.has_default = "default" in valid
         self._references += [_Reference(node, key, valid[key], scope) for key in _REFERENCES if key in valid]
@@ -172,7 +173,8 @@ class Parser:
 
     def _entered(self, given: dict[str, Any], valid: dict[str, Any], outer: _Scope) -> _Scope:
         """Note the addresses of a subschema, and return the scope inside."""
-        resource, scope = outer.draft.specification.create_resource(valid), outer
+        resource = outer.draft.specification.create_resource(valid)
+        scope = outer
         if own := resource.id():
             scope = outer._replace(uri=self._joined(outer.uri, own.partition("#")[0]))
             if scope.uri != outer.uri:
@@ -226,7 +228,8 @@ class Parser:
             or self._addressed.get(name.removeprefix("./"))
         )
         if found and fragment and not fragment.startswith("/"):
-            found, fragment = self._addressed.get(f"{found[1].uri}#{fragment}"), ""
+            found = self._addressed.get(f"{found[1].uri}#{fragment}")
+            fragment = ""
         if found is None:
             return None
         try:

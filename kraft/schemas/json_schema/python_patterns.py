@@ -49,7 +49,8 @@ def python_pattern(pattern: str) -> PythonPattern:
     """Translate a pattern; raises InvalidSchemaError."""
     with _explained(pattern):
         translated = PythonPattern(_translation(pattern))
-        translated.original, translated.needs_regex = pattern, not _is_for_re(translated)
+        translated.original = pattern
+        translated.needs_regex = not _is_for_re(translated)
         if translated.needs_regex:  # older releases of `regex` ignore the flag `a` of a group
             translated.search = _compile_with_regex(f"(?a){translated}").search
         else:
@@ -105,9 +106,11 @@ def _unquoted(pattern: str) -> str:
 
 
 def _translation(pattern: str) -> str:
-    body, flags = _unquoted(pattern), ""
+    body = _unquoted(pattern)
+    flags = ""
     if leading := _LEADING_FLAGS.match(body):
-        body, flags = leading[1] + body[leading.end() :], leading[2]
+        body = leading[1] + body[leading.end() :]
+        flags = leading[2]
     # jsonschema joins the patterns of `patternProperties`, so flags are local and names are unique.
     suffix = f"_{crc32(pattern.encode(errors='replace'))}"
     return f"(?a{flags}:{_OUTER_TOKEN.sub(lambda token: _outer(token[0], flags, suffix), body)})"
@@ -148,7 +151,8 @@ def _character_class(content: str) -> str:
 
 def _escape(token: str) -> str:
     """Translate an escape, as it would stand in a character class."""
-    letter, rest = token[1], token[2:]
+    letter = token[1]
+    rest = token[2:]
     if letter in "pP":
         return _ranges(_property_class(token))
     if letter in "sS":

@@ -35,7 +35,8 @@ def text_checker(text: str, referenced: Mapping[str, str], *, is_stored: bool) -
     Raises InvalidSchemaError. A schema that `is_stored` in a registry loses its invalid keywords. A `$ref`
     without a target fails only the documents that need the target.
     """
-    text, parser = text.removeprefix("\ufeff"), Parser()
+    text = text.removeprefix("\ufeff")
+    parser = Parser()
     try:
         if not is_stored:
             Parser().add("", text, is_stored=False)
@@ -45,14 +46,16 @@ def text_checker(text: str, referenced: Mapping[str, str], *, is_stored: bool) -
         parser.link(is_stored=True)
         if not parser.dynamic_scopes.references:
             parser.simplify()
-        root, subschemas = parser.dynamic_scopes.resolved(root), _Subschemas()
+        root = parser.dynamic_scopes.resolved(root)
+        subschemas = _Subschemas()
         # The default registry would download references.
         validator = _Validator(subschemas.of_root(root), registry=Registry[Any]())
     except InvalidSchemaError as error:
         raise InvalidSchemaError(f"The JSON Schema is invalid: {error}") from None
 
     def checked(body: bytes) -> str:
-        document, own_validator = read_document(body), validator
+        document = read_document(body)
+        own_validator = validator
         if subschemas.needs_property_names:
             own_validator = validator.evolve(schema=_Subschemas(_property_names(document)).of_root(root))
         try:

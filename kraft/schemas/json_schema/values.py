@@ -28,7 +28,8 @@ class Values:
         if enums:
             in_all_enums = frozenset(enums[0]).intersection(*enums[1:])
             listed = frozenset((kind, value) for kind, value in in_all_enums if kind in self.kinds)
-            self.constants, self.kinds = listed, frozenset(kind for kind, _ in listed)
+            self.constants = listed
+            self.kinds = frozenset(kind for kind, _ in listed)
 
     def stated(self, key: str) -> list[Any]:
         """The values that the nodes have for a keyword."""
@@ -59,7 +60,8 @@ class Values:
         each bound also counts as the nearest inclusive integer: "below 10" keeps the maximum 9.
         """
         is_upper = "max" in key.lower()
-        inclusive, exclusive = self.stated(key), []
+        inclusive = self.stated(key)
+        exclusive = []
         if key in _NUMERIC_BOUNDS:
             inclusive = self.stated("maximum" if is_upper else "minimum")
             exclusive = self.stated("exclusiveMaximum" if is_upper else "exclusiveMinimum")

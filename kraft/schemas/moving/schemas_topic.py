@@ -37,7 +37,10 @@ class SchemasTopic:
     def __init__(self) -> None:
         self.snapshot = Snapshot()
         self._unreadable: dict[object, str] = {}
-        self._has_records = self._has_valid = self._has_value = self._has_late = False
+        self._has_records = False
+        self._has_valid = False
+        self._has_value = False
+        self._has_late = False
 
     def take(self, offset: int, key: bytes | None, value: bytes | None) -> None:
         """Apply a record. Like the registries themselves, this skips a record with a foreign key."""

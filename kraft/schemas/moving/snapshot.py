@@ -74,7 +74,8 @@ class Snapshot:
 
     def put(self, version: PutVersion) -> None:
         """Add or replace a version."""
-        place, context = version.place, context_of(version.subject)
+        place = version.place
+        context = context_of(version.subject)
         if (present := self.versions.get(place)) is not None and present.id != version.id:
             self.remove(*place)
         self.forget(version)

@@ -53,7 +53,8 @@ class _Comparison:
         self.warnings: list[Finding] = []
 
     def refusals(self) -> Iterator[Finding]:
-        written, read = self._writer.own_messages, self._reader.own_messages
+        written = self._writer.own_messages
+        read = self._reader.own_messages
         for name, message in written.items():
             outer = name.rpartition(".")[0]
             if message.options.map_entry:
@@ -154,7 +155,8 @@ def _oneof_refusals(
         target = read[number].oneof if number in read else None
         origin = field.oneof or number
         if number not in read and field.oneof and field.oneof in kept:
-            rule, problem = "ONEOF_FIELD_REMOVED", f"the reader lacks this field of the oneof {field.oneof}"
+            rule = "ONEOF_FIELD_REMOVED"
+            problem = f"the reader lacks this field of the oneof {field.oneof}"
         elif not target or origins.setdefault(target, origin) == origin:
             continue
         elif origins[target] == target:

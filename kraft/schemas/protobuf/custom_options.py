@@ -23,7 +23,8 @@ _DEPTH_CHANGES: Final = {"{": 1, "[": 1, "}": -1, "]": -1}
 def without_custom_options(text: str) -> str:
     """The text with spaces in place of its custom options. The lines keep their numbers."""
     tokens = [token for token in _TOKEN.finditer(text) if not token["comment"]]
-    parts, position = [], 0
+    parts = []
+    position = 0
     for index in _custom_tokens([token[0] for token in tokens]):
         parts += [text[position : tokens[index].start()], " " * len(tokens[index][0])]
         position = tokens[index].end()

@@ -51,7 +51,8 @@ def _fields(kind: Any, given: dict[str, Any], path: str) -> dict[str, Any]:
         by_name |= {
             f"[{extension.full_name}]": extension for extension in kind.file.pool.FindAllExtensions(kind)
         }
-    exact, spellings = dict(given), dict[int, str]()
+    exact = dict(given)
+    spellings = dict[int, str]()
     for name, value in given.items():
         if (field := by_name.get(name)) is None:
             continue
@@ -91,7 +92,8 @@ def _field(field: Any, given: Any, path: str) -> Any:
 
 
 def _map(entry: Any, given: dict[str, Any], path: str) -> dict[Any, Any]:
-    keys, values = entry.fields_by_name["key"], entry.fields_by_name["value"]
+    keys = entry.fields_by_name["key"]
+    values = entry.fields_by_name["value"]
     exact = {
         _single(keys, key, path): _single(values, entry, f"{path}.{key}") for key, entry in given.items()
     }

@@ -61,7 +61,8 @@ class Types:
         if kind == "message":
             encoding = features.message_encoding or file.options.features.message_encoding
             if target.options.map_entry:
-                kind, shown = "map", f"map<{', '.join(type_of(part).lstrip('.') for part in target.field)}>"
+                kind = "map"
+                shown = f"map<{', '.join(type_of(part).lstrip('.') for part in target.field)}>"
             elif encoding == FeatureSet.DELIMITED and not owner.options.map_entry:
                 kind = "group"
         label = {field.LABEL_REPEATED: "repeated", field.LABEL_REQUIRED: "required"}.get(

@@ -52,7 +52,8 @@ def file_text(compiled: Compiled, *, normalize: bool) -> str:
 
 class _Printer:
     def __init__(self, compiled: Compiled, normalize: bool) -> None:
-        self._file = file = compiled.main
+        file = compiled.main
+        self._file = file
         self._normalize = normalize
         self._options = OptionPrinter(compiled)
         source = None if normalize else compiled.source

@@ -31,7 +31,8 @@ class ProtobufSchema(Schema):
             raise InvalidSchemaError("the schema is empty")
         self._compiled, has_all_options = compile_registered(text, referenced, is_stored=is_stored)
         if not has_all_options:  # a printed text would lack the options
-            self._printed = self._normalized = text
+            self._printed = text
+            self._normalized = text
             return
         self._printed = file_text(self._compiled, normalize=False)
         if self._printed != text:

@@ -23,10 +23,12 @@ class Spelling:
         self._lines = text.replace(b"\r", b" ").expandtabs(_TAB_COLUMNS).split(b"\n")
         self._spans: dict[Place, tuple[int, ...]] = {}
         for location in locations:
-            place, span = tuple(location.path), tuple(location.span)
+            place = tuple(location.path)
+            span = tuple(location.span)
             # `(meta).doc = "…"` has a location only for `doc`. The option itself begins there too.
             while place and place not in self._spans:
-                self._spans[place], place = span, place[:-1]
+                self._spans[place] = span
+                place = place[:-1]
 
     def type_at(self, place: Place, qualified: str) -> str:
         """A type's name as written; for a map, the type of its values."""

@@ -31,7 +31,8 @@ class ValueChanges:
     """Compares the values that a writer's and a reader's fields can have."""
 
     def __init__(self, writer: Types, reader: Types) -> None:
-        self._writer, self._reader = writer, reader
+        self._writer = writer
+        self._reader = reader
         self._compared_enums: set[tuple[str, str]] = set()
 
     def of_field(self, place: str, written: Field, read: Field, old: Field) -> Iterator[Finding]:
@@ -46,7 +47,8 @@ class ValueChanges:
             remedy = f"Keep the field {old.label}."
             yield Finding(place, "REPEATED_FIELD_READ_AS_SINGULAR", problem, remedy)
         if written.label == read.label == "singular":
-            before, after = _default(written, self._writer), _default(read, self._reader)
+            before = _default(written, self._writer)
+            after = _default(read, self._reader)
             if before != after:
                 problem = f"an absent value means {before!r} to the writer, and {after!r} to the reader"
                 yield Finding(place, "FIELD_DEFAULT_CHANGED", problem, "Keep the default.")
@@ -57,7 +59,8 @@ class ValueChanges:
         if (writers, readers) in self._compared_enums:
             return
         self._compared_enums.add((writers, readers))
-        written, read = self._writer.enums[writers], self._reader.enums[readers]
+        written = self._writer.enums[writers]
+        read = self._reader.enums[readers]
         if moved := next(
             (name for name, number in written.items() if read.get(name, number) != number), None
         ):

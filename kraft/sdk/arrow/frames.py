@@ -44,7 +44,8 @@ class _Waiting:
 
     def __init__(self) -> None:
         self.spans: list[Span] = []
-        self.records = self.size = 0
+        self.records = 0
+        self.size = 0
 
 
 class FrameBuilder:
@@ -61,7 +62,8 @@ class FrameBuilder:
         """Add the records that follow the partition's earlier records."""
         for batch, wanted in records.spans():
             if (waiting := self._waiting.get(partition)) is None:
-                waiting = self._waiting[partition] = _Waiting()
+                waiting = _Waiting()
+                self._waiting[partition] = waiting
             if waiting.spans and waiting.spans[-1][0] is batch:  # a poll has split the batch
                 waiting.spans[-1] = batch, range(waiting.spans[-1][1].start, wanted.stop)
             elif wanted:
@@ -137,7 +139,8 @@ class FrameBuilder:
         return _typed("key", self._key, decoded, partition, raw)
 
     def _values(self, raw: RawColumns, partition: TopicPartition, spans: list[Span]) -> NamedArrays:
-        serializer, values = self._source.value_serializer, None
+        serializer = self._source.value_serializer
+        values = None
         if serializer.nullable or not raw.values.null_count:
             values = parsed_array(serializer, self._value, raw.values)
         if values is None and not raw.may_have_headers:  # a header may name another schema

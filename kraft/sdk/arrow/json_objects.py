@@ -23,7 +23,8 @@ def parse_objects(stored: pa.Array, kind: pa.DataType | None, others: str = "ign
     text = pc.binary_join(pa.ListArray.from_arrays([0, len(stored)], stored), _LINE_BREAK)[0].as_buffer()
     options = pj.ParseOptions(newlines_in_values=True)
     if kind is not None:
-        options.explicit_schema, options.unexpected_field_behavior = pa.schema(list(kind)), others
+        options.explicit_schema = pa.schema(list(kind))
+        options.unexpected_field_behavior = others
     table = pj.read_json(pa.BufferReader(text), pj.ReadOptions(False, len(text) + 1), options)
     if table.num_rows != len(stored) or not table.num_columns:
         raise NeedsDecodingError

@@ -108,10 +108,12 @@ def _in_bulk(spans: Sequence[Span]) -> RawColumns:
 
 def _starts(payload: bytes, spans: Sequence[Span]) -> array[int]:
     """The position of each wanted record in the joined payloads."""
-    starts, end = array("q"), 0
+    starts = array("q")
+    end = 0
     for batch, wanted in spans:
         found = record_starts(payload, end, wanted.stop)
-        reached, end = found.pop(), end + len(batch.payload)
+        reached = found.pop()
+        end = end + len(batch.payload)
         if reached > end or (reached < end and wanted.stop == len(batch.offsets)):
             raise _IrregularError
         starts.fromlist(found[wanted.start :] if wanted.start else found)
@@ -121,7 +123,8 @@ def _starts(payload: bytes, spans: Sequence[Span]) -> array[int]:
 def _varints(data: pa.Array, at: pa.Array) -> tuple[pa.Array, pa.Array]:
     """The zigzag varint at each position, and the position after each varint."""
     byte = data.take(at)
-    number, at = pc.bit_wise_and(byte, _LOW_BITS).cast(pa.int64()), pc.add(at, _ONE)
+    number = pc.bit_wise_and(byte, _LOW_BITS).cast(pa.int64())
+    at = pc.add(at, _ONE)
     for shift in _SHIFTS:
         continues = pc.greater(byte, _LOW_BITS)
         if not continues.true_count:
@@ -142,7 +145,8 @@ def _ends(starts: pa.Array, sizes: pa.Array) -> pa.Array:
 
 def _cut(payload: bytes, starts: pa.Array, ends: pa.Array, sizes: pa.Array) -> pa.Array:
     """Copy fields. The payload counts as an array in which every second item is a field."""
-    count, is_null = len(starts), pc.less(sizes, _ZERO)
+    count = len(starts)
+    is_null = pc.less(sizes, _ZERO)
     if is_null.true_count == count:
         return pa.nulls(count, pa.binary())
     bounds = array("i", bytes(8 * count))

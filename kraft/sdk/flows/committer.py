@@ -123,7 +123,8 @@ class ProgressCommitter:
     async def flush(self) -> bool:
         """Wait until everything added so far is committed. Returns False if the member was expelled."""
         task = self._task
-        self._awaited = last = self._writing if self._collected.is_empty else self._collected
+        last = self._writing if self._collected.is_empty else self._collected
+        self._awaited = last
         self._due.ring()
         while last is not None and (last is self._collected or last is self._writing):
             self.check()
@@ -142,8 +143,10 @@ class ProgressCommitter:
 
     async def discard(self) -> None:
         """Forget all uncommitted progress, and abort its transaction."""
-        task, self._task = self._task, None
-        self._collected, self._writing = _Progress(), None
+        task = self._task
+        self._task = None
+        self._collected = _Progress()
+        self._writing = None
         self._stored.clear()
         if task is not None:
             task.cancel()
@@ -160,8 +163,10 @@ class ProgressCommitter:
         while True:
             while (due := self._next_commit()) > self._now():
                 await self._due.wait(due)
-            progress = self._writing = self._collected
-            self._collected, self._began = _Progress(), self._now()
+            progress = self._collected
+            self._writing = progress
+            self._collected = _Progress()
+            self._began = self._now()
             await self._commit(progress)
             self._stored |= progress.offsets
             self._writing = None
@@ -175,7 +180,8 @@ class ProgressCommitter:
         return self._began + min(self._interval, _OUTPUT_INTERVAL if self._collected.output else math.inf)
 
     async def _commit(self, progress: _Progress) -> None:
-        deadline, preface = math.inf, f"Group {self._consumer.options.group_id!r} cannot commit. "
+        deadline = math.inf
+        preface = f"Group {self._consumer.options.group_id!r} cannot commit. "
         backoff = Backoff(self._consumer.cluster.options.retry)
         while True:
             try:
@@ -196,7 +202,8 @@ class ProgressCommitter:
 
     async def _notice_deletions(self) -> None:
         """Refresh until each input topic is known or counts as missing. No poll does that during `flush`."""
-        topics, cluster = self._consumer.topics, self._consumer.cluster
+        topics = self._consumer.topics
+        cluster = self._consumer.cluster
         with suppress(KafkaError, *CONNECTION_FAILURES):
             await topics.refresh()
             while set(topics.names).difference(cluster.topics, topics.missing):

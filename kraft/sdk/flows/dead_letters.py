@@ -63,7 +63,8 @@ def origin_of(headers: _Headers) -> Origin | None:
     found = dict(headers)
     # A reader drops the record's own headers of both kinds. A broker drops only those of its own kind.
     prefix = QUEUE_PREFIX if found.get(QUEUE_PREFIX + "topic") else _PREFIX
-    topic, partition = found.get(prefix + "topic"), header_number(found.get(prefix + "partition"))
+    topic = found.get(prefix + "topic")
+    partition = header_number(found.get(prefix + "partition"))
     if not topic or not _TOPIC_NAME.fullmatch(topic) or partition is None:
         return None
     offset, timestamp = (header_number(found.get(prefix + name)) for name in ("offset", "timestamp"))

@@ -13,7 +13,8 @@ from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 
-_SCHEDULE, _KEY = "kraft.delay.schedule", "kraft.delay.key"
+_SCHEDULE = "kraft.delay.schedule"
+_KEY = "kraft.delay.key"
 """The first two headers of a delayed record. The record's own headers follow."""
 
 _Int64 = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]

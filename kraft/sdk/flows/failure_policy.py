@@ -23,7 +23,8 @@ class FailurePolicy:
             raise UsageError(f"retries={self.retries!r} is wrong. Pass an int of at least 0.")
         backoff = options.get("backoff", 1.0)
         self._backoff = backoff if callable(backoff) else seconds("backoff", backoff)
-        self.dead_letter = name = options.get("dead_letter")
+        name = options.get("dead_letter")
+        self.dead_letter = name
         if name is None:
             return
         checked_name(name)

@@ -55,10 +55,8 @@ class RecordFlow[K, V]:
         if transactional:
             prefix = settings.get("transactional_id", settings["group_id"])
             self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS, copies=copies)
-        interval, retry_timeout = (
-            settings["auto_commit_interval_ms"] / 1000,
-            producer_options(settings).delivery_timeout,
-        )
+        interval = settings["auto_commit_interval_ms"] / 1000
+        retry_timeout = producer_options(settings).delivery_timeout
         self._committer = ProgressCommitter(
             member.consumer, self._writer, interval, retry_timeout, member.measured_commit
         )
@@ -161,7 +159,8 @@ class RecordFlow[K, V]:
             return await self._committer.flush()
 
     async def _is_at_end(self) -> bool:
-        ends, member = self._ends, self._feed.member
+        ends = self._ends
+        member = self._feed.member
         if ends is None:
             return False
         if any(

@@ -247,7 +247,8 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         if moment < self._wake_at:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer, self._wake_at = self._loop.call_at(moment, self._wake), moment
+            self._timer = self._loop.call_at(moment, self._wake)
+            self._wake_at = moment
 
     def _wake(self) -> None:
         self._wake_at = math.inf
@@ -261,14 +262,16 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         self._advance()
 
     def _expire(self, task: asyncio.Task[None], attempt: Attempt[K, V]) -> None:
-        record, attempt.slow_at = attempt.job.record, math.inf
+        record = attempt.job.record
+        attempt.slow_at = math.inf
         problem = f"The handler has not finished {attempt!r} within {self._timeout:g} s"
         if attempt.timeout is None:
             attempt.timeout = HandlerTimeoutError(f"{problem}. Fix the handler, or raise timeout=.", record)
             attempt.deadline = self._loop.time() + self._feed.cleanup_timeout
             task.cancel()
         else:  # a retry beside the running attempt would break the key's order
-            attempt.deadline, attempt.is_stuck = math.inf, True
+            attempt.deadline = math.inf
+            attempt.is_stuck = True
             advice = "Let CancelledError propagate, and give blocking calls a timeout."
             self._fail(HandlerTimeoutError(f"{problem}, and cannot be cancelled. {advice}", record))
 
@@ -287,9 +290,11 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         attempt = self._running.pop(task)
         self._slow.remove(task)
         self._changed.set()
-        error, output = error_of(task), self._output(attempt)
+        error = error_of(task)
+        output = self._output(attempt)
         if attempt.timeout is not None:
-            attempt.timeout.__cause__, error = error, attempt.timeout
+            attempt.timeout.__cause__ = error
+            error = attempt.timeout
         is_cancelled = self._owner is not None and self._owner.cancelling() > self._cancellations
         if error is None and is_cancelled and task.cancelling():  # the handler has caught its cancellation
             error = asyncio.CancelledError()
@@ -326,9 +331,12 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         return f" in group {group}" if (group := self._feed.settings.get("group_id")) else ""
 
     def _settle_failure(self, attempt: Attempt[K, V], error: BaseException) -> None:
-        job, policy, observer = attempt.job, self._policy, self._feed.observer
+        job = attempt.job
+        policy = self._policy
+        observer = self._feed.observer
         if attempt.argument is not None and job.attempts <= policy.retries:
-            pause, most = policy.pause(job.attempts), policy.retries + 1
+            pause = policy.pause(job.attempts)
+            most = policy.retries + 1
             text = "attempt %d of %d for %r%s failed, retry in %g s: %r"
             _log.warning(text, job.attempts, most, attempt, self._in_group, pause, error)
             self._queues.retry(job, self._loop.time() + pause)
@@ -354,7 +362,10 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         self, attempt: Attempt[K, V], failures: Sequence[tuple[ConsumerRecord[K, V], BaseException]]
     ) -> None:
         """Finish the attempt's job, with a dead letter for each failed record as its only output."""
-        job, topic, observer, letters = attempt.job, self._policy.dead_letter, self._feed.observer, []
+        job = attempt.job
+        topic = self._policy.dead_letter
+        observer = self._feed.observer
+        letters = []
         for record, error in failures:
             if topic is None:
                 advice = f"Pass dead_letter= to {self._OPENER}."
@@ -405,7 +416,8 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
 
     async def _wind_down(self, partitions: Partitions) -> None:
         """Finish the records up to the newest started record, so that the next owner repeats none."""
-        queues, deadline = self._queues, self._loop.time() + self._feed.drain_timeout
+        queues = self._queues
+        deadline = self._loop.time() + self._feed.drain_timeout
         queues.wind_down(partitions)
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline):

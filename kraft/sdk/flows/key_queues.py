@@ -92,7 +92,8 @@ class KeyQueues[R, L]:
         """Queue a record. The offsets of a partition must rise."""
         window = self._windows.get(job.partition)
         if window is None:
-            window = self._windows[job.partition] = _Window(job.offset)
+            window = _Window(job.offset)
+            self._windows[job.partition] = window
         window.unfinished[job.offset] = job
         window.end = job.offset + 1
         window.size += job.size
@@ -151,9 +152,12 @@ class KeyQueues[R, L]:
     def halve(self, job: KeyedJob[R]) -> None:
         """Let a started batch of several records run again as two batches, which inherit its attempts."""
         assert job.key is not None
-        window, half = self._windows[job.partition], job.batch_size // 2
+        window = self._windows[job.partition]
+        half = job.batch_size // 2
         second = window.by_key[job.key][half]
-        second.batch_size, second.attempts, job.batch_size = job.batch_size - half, job.attempts, half
+        second.batch_size = job.batch_size - half
+        second.attempts = job.attempts
+        job.batch_size = half
         self._make_ready(window, job)
 
     def holds(self, job: KeyedJob[R]) -> bool:

@@ -90,7 +90,9 @@ class AsyncRecordTransaction[K, V](AsyncTransaction):
             self._flow.finish(self.record.topic_partition, self.record.offset + 1, output)
 
     def _end(self) -> Sequence[EncodedRecord]:
-        self._has_ended, output, self._output = True, self._output, []
+        self._has_ended = True
+        output = self._output
+        self._output = []
         return output
 
 
@@ -231,7 +233,8 @@ class AsyncProcessor[K, V]:
             self._flow.hand_over()
         handling = _TransactionHandling(self._runtime, self._feed, self._policy, handler, concurrency, limit)
         handling.is_stop_requested = lambda: self._is_stopped
-        self._flow, self._needs_handler = handling, True
+        self._flow = handling
+        self._needs_handler = True
         await handling.run(until_end=self._until_end)
 
     def handle_in_background(
@@ -273,7 +276,8 @@ class AsyncProcessor[K, V]:
 
     def _pass_record(self, caller: RecordHolder) -> None:
         """Finish the current record before the next, or take the record back from a failed holder."""
-        current, holder = self._current, self._holder
+        current = self._current
+        holder = self._holder
         if current is None or holder is None or current._has_ended:
             return
         if holder is not caller and is_running(holder):

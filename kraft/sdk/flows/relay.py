@@ -179,7 +179,8 @@ class _Term:
         self._feed.consumer.fetcher.seek(self._partition, 0)
 
     async def _step(self) -> None:
-        timetable, wait = self._timetable, _IDLE_WAIT
+        timetable = self._timetable
+        wait = _IDLE_WAIT
         # Tombstones for a deleted delay topic would keep the transaction open, and hold back readers.
         if self._marker is None and self._partition.topic in self._runtime.cluster.topics:
             now_ms = self._runtime.clock_ms()
@@ -192,7 +193,8 @@ class _Term:
 
     async def _read_to_end(self) -> bool:
         """Enter all records that are readable now. Returns False after the request timeout or the term."""
-        feed, partition = self._feed, self._partition
+        feed = self._feed
+        partition = self._partition
         with suppress(TimeoutError):
             async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
                 end = (await feed.consumer.fetcher.lookup.by_time([partition], LATEST))[partition].offset
@@ -246,7 +248,8 @@ class _Term:
 
 async def relay(runtime: ClientRuntime, topic: str, revise: Revision | None = None) -> None:
     """Deliver a topic's delayed records, term after term. Raises permanent errors and UnknownTopicError."""
-    extra_ms, backoff = 0, Backoff(RESTARTS)
+    extra_ms = 0
+    backoff = Backoff(RESTARTS)
     while True:
         term = _Term(runtime, topic, revise)
         term.writer.extra_ms = extra_ms
@@ -287,7 +290,8 @@ class DelayRelays:
 
     async def close(self) -> None:
         """Stop all relays."""
-        self._is_closed, tasks = True, [*self._lookups, *self._relays.values()]
+        self._is_closed = True
+        tasks = [*self._lookups, *self._relays.values()]
         for task in tasks:
             if not task.cancelling():
                 task.cancel()

@@ -18,7 +18,8 @@ from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import TypedTopic
 
-_CORRELATION_ID, _REPLY_TOPIC = "kafka_correlationId", "kafka_replyTopic"
+_CORRELATION_ID = "kafka_correlationId"
+_REPLY_TOPIC = "kafka_replyTopic"
 
 
 class _Listener:
@@ -82,12 +83,14 @@ class PendingRequests:
             raise ClientClosedError(CLOSED)
         listener = self._listeners.get(topic)
         if listener is None or listener.task.done():
-            listener = self._listeners[topic] = _Listener(self._runtime, topic)
+            listener = _Listener(self._runtime, topic)
+            self._listeners[topic] = listener
         await listener.wait(listener.is_listening)
         name = uuid.uuid4().bytes
         own = [each for each in record.headers or () if each[0] not in (_CORRELATION_ID, _REPLY_TOPIC)]
         headers = [*own, (_CORRELATION_ID, name), (_REPLY_TOPIC, topic.encode())]
-        waiter = listener.waiters[name] = asyncio.Future[ConsumerRecord[bytes, bytes]]()
+        waiter = asyncio.Future[ConsumerRecord[bytes, bytes]]()
+        listener.waiters[name] = waiter
         try:
             await self._runtime.sender.send(record._replace(headers=headers))
             await listener.wait(waiter)

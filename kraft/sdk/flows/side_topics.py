@@ -46,7 +46,8 @@ _NOT_COPIED = ("leader.replication.throttled.replicas", "follower.replication.th
 def size_of(records: EncodedRecord | EncodedChunk) -> int:
     """An upper estimate of the bytes that a record, or a chunk's largest record, needs in a side topic."""
     if isinstance(records, EncodedRecord):
-        key, value = records.key, records.value
+        key = records.key
+        value = records.value
     else:
         key, value = (
             max(filter(None, each or ()), key=len, default=None) for each in (records.keys, records.values)
@@ -98,8 +99,10 @@ class SideTopics:
         return was_missing
 
     async def _create_with_retries(self, name: str) -> bool:
-        options, clock = self._runtime.cluster.options, asyncio.get_running_loop().time
-        backoff, deadline = Backoff(options.retry), clock() + options.request_timeout
+        options = self._runtime.cluster.options
+        clock = asyncio.get_running_loop().time
+        backoff = Backoff(options.retry)
+        deadline = clock() + options.request_timeout
         while True:
             try:
                 return await self._creators[name]()
@@ -125,7 +128,8 @@ class SideTopics:
         """
         if size <= self._limits.get(name, _SMALL):
             return
-        runtime, level = self._runtime, logging.INFO
+        runtime = self._runtime
+        level = logging.INFO
         try:
             async with asyncio.timeout(runtime.cluster.options.request_timeout):
                 limit = await _limit_of(runtime, name)
@@ -215,7 +219,8 @@ async def _create(
     The new topic accepts records that are `extra_bytes` larger. Without a `config`, the new topic has the
     partitions and the own configuration of the `served` topic.
     """
-    cluster, admin = runtime.cluster, runtime.admin
+    cluster = runtime.cluster
+    admin = runtime.admin
     with _naming_permissions(name, served), explained():
         if name not in cluster.topics:
             await cluster.refresh([name])

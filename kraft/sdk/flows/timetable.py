@@ -56,7 +56,8 @@ class Timetable[R]:
 
     def begin_pass(self) -> None:
         """Expect the topic from its start again. Call this only if `needs_pass` is true."""
-        self._settled, self._horizon = (self._horizon, self._end), _LAST
+        self._settled = (self._horizon, self._end)
+        self._horizon = _LAST
 
     def add(self, name: bytes, offset: int, due_ms: int, size: int, record: R) -> None:
         """Enter a record. As in compaction, the record replaces an earlier record with the same name."""

@@ -121,7 +121,8 @@ async def await_due(runtime: ClientRuntime, topics: Sequence[str], marker_timeou
 
     Each topic's open transactions then get `marker_timeout` seconds to end.
     """
-    now_ms, delayed = runtime.clock_ms(), []
+    now_ms = runtime.clock_ms()
+    delayed = []
     with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
         delayed = await with_delay_topics(runtime, topics) if topics else []
     for topic in delayed:
@@ -142,7 +143,8 @@ async def await_due(runtime: ClientRuntime, topics: Sequence[str], marker_timeou
 
 async def _await_tombstones(runtime: ClientRuntime, topic: str, now_ms: int) -> None:
     """Read the delay topic until each due record has a tombstone; raises TimeoutError without progress."""
-    partition, limit = TopicPartition(delay_topic(topic), 0), runtime.cluster.options.request_timeout
+    partition = TopicPartition(delay_topic(topic), 0)
+    limit = runtime.cluster.options.request_timeout
     awaited: OrderedDict[bytes | None, bool] = OrderedDict()
     clock = asyncio.get_running_loop().time
     async with (

@@ -30,10 +30,8 @@ async def find_ends(runtime: ClientRuntime, topic: str) -> dict[int, int]:
     lookup = OffsetLookup(runtime.cluster, timeout, committed_only=True)
     with explained():
         async with asyncio.timeout(timeout):
-            ends, starts = (
-                await lookup.by_time(partitions, LATEST),
-                await lookup.by_time(partitions, EARLIEST),
-            )
+            ends = await lookup.by_time(partitions, LATEST)
+            starts = await lookup.by_time(partitions, EARLIEST)
     return {
         each.partition: ends[each].offset for each in partitions if ends[each].offset > starts[each].offset
     }
@@ -41,8 +39,10 @@ async def find_ends(runtime: ClientRuntime, topic: str) -> dict[int, int]:
 
 async def await_ends(member: ShareMember, topic: str, ends: dict[int, int], *, starts_at_first: bool) -> None:
     """Return when the group has finished all tasks before `ends`. A refusal raises KafkaError."""
-    group, checks = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup, 0
-    name, timeout = member.options.group_id, member.cluster.options.request_timeout
+    group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
+    checks = 0
+    name = member.options.group_id
+    timeout = member.cluster.options.request_timeout
     with closing(Coordinator(member.cluster, CoordinatorType.GROUP, name)) as coordinator:
         while ends:
             await asyncio.sleep(_CHECK_INTERVAL)

@@ -63,7 +63,8 @@ class TaskFeed[K, V]:
 
     def __init__(self, topics: Sequence[TypedTopic[K, V]], name: str, options: QueueOptions) -> None:
         self._topics = QueueTopics(topics, is_strict=options.get("order") == "strict")
-        self.runtime = runtime = topics[0].runtime
+        runtime = topics[0].runtime
+        self.runtime = runtime
         for each in topics:
             self.settings = queue_settings(runtime.settings, each.name, name, options)
         self.name = name
@@ -166,7 +167,9 @@ class TaskFeed[K, V]:
             await prepared.close()
             await member.close(0)
             raise
-        self._member, self._watch, self._thread = member, watch, get_ident()
+        self._member = member
+        self._watch = watch
+        self._thread = get_ident()
         self._companions.enter_context(as_worker())
         self._companions.push_async_callback(prepared.close)
         for closer, is_early in ((on_client_close, True), (self._close_with_client, False)):
@@ -259,7 +262,8 @@ class TaskFeed[K, V]:
 
     def _health(self) -> tuple[ReaderHealth, str | None]:
         assert self._member is not None
-        partitions, error = len(self._member.assignment), self._member.error
+        partitions = len(self._member.assignment)
+        error = self._member.error
         state: ReaderState = "failed" if error else "reading" if partitions else "joining"
         problem = None if error is None else f"queue {self.name} has failed: {error}"
         return ReaderHealth(self.topic_names, self.name, state, partitions, None), problem
@@ -333,7 +337,9 @@ class TaskFeed[K, V]:
             self._member.settle(delivery, Outcome.GIVE_BACK)
             return None
         task = QueueTask(self._topics.types[delivery.partition.topic], *msgspec.structs.astuple(delivery)[:6])
-        task.delivery_count, task._delivery, task._on_outcome = delivery.count, delivery, self._take_outcome
+        task.delivery_count = delivery.count
+        task._delivery = delivery
+        task._on_outcome = self._take_outcome
         if self.observer is not None:
             self.observer.consumed(delivery.partition, 1)
         try:
@@ -362,9 +368,11 @@ class TaskFeed[K, V]:
         if get_ident() != self._thread or self.runtime.is_forked:
             self.runtime.call_soon(lambda: self._take_outcome(task))
             return
-        delivery, member = task._delivery, self._member
+        delivery = task._delivery
+        member = self._member
         assert delivery is not None and member is not None and task.outcome is not None  # noqa: PT018
-        outcome, pause = _OUTCOMES[task.outcome], self.group.own_backoff
+        outcome = _OUTCOMES[task.outcome]
+        pause = self.group.own_backoff
         self.lost_outcomes += delivery.is_lost and outcome is not Outcome.RELEASE
         if outcome is Outcome.RELEASE and pause and not (self.is_last_attempt(task) or self.stopped.is_set()):
             later = asyncio.get_running_loop().call_later
@@ -405,7 +413,8 @@ class TaskFeed[K, V]:
         self.want(0)
 
     def _release_waiting(self) -> None:
-        unbegun, self._arrived = self._arrived, deque()
+        unbegun = self._arrived
+        self._arrived = deque()
         for each in unbegun:
             self._settle(each, Outcome.GIVE_BACK)
         for each in list(self._backing_off):
@@ -416,7 +425,8 @@ class TaskFeed[K, V]:
         self.stop()
         async with self._closing:
             if self._member is not None and not self.is_closed and not self.runtime.is_forked:
-                self.is_closed, limit = True, close_timeout(self.settings)
+                self.is_closed = True
+                limit = close_timeout(self.settings)
                 async with self._companions:
                     assert self._watch is not None
                     await self._watch.close()

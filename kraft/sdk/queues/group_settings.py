@@ -36,11 +36,16 @@ _log = logging.getLogger(__name__)
 _OWN_VALUE = 8
 """The config source of a value that was set for the group."""
 
-_START, _ISOLATION = "share.auto.offset.reset", "share.isolation.level"
-_ATTEMPTS, _LOCK = "share.delivery.count.limit", "share.record.lock.duration.ms"
-_BACKOFF, _RENEWS = "share.redelivery.backoff.ms", "share.renew.acknowledge.enable"
-_DEAD_LETTER, _COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
-_ENABLED, _PREFIX = "errors.deadletterqueue.group.enable", "errors.deadletterqueue.topic.name.prefix"
+_START = "share.auto.offset.reset"
+_ISOLATION = "share.isolation.level"
+_ATTEMPTS = "share.delivery.count.limit"
+_LOCK = "share.record.lock.duration.ms"
+_BACKOFF = "share.redelivery.backoff.ms"
+_RENEWS = "share.renew.acknowledge.enable"
+_DEAD_LETTER = "errors.deadletterqueue.topic.name"
+_COPIES = "errors.deadletterqueue.copy.record.enable"
+_ENABLED = "errors.deadletterqueue.group.enable"
+_PREFIX = "errors.deadletterqueue.topic.name.prefix"
 
 _USUAL_BACKOFF = 1.0
 _NO_DEAD_LETTERS = (
@@ -66,7 +71,8 @@ async def configure_group(
     runtime: ClientRuntime, topic: str, group: str, options: QueueOptions, share_version: int
 ) -> GroupSettings:
     """Apply checked options. A refused keyword raises KafkaError; a refused default is only logged."""
-    cluster, given = runtime.cluster, _given(options)
+    cluster = runtime.cluster
+    given = _given(options)
     values: dict[str, str] = {}
     try:
         described = await describe_configs(cluster, GROUP, group)

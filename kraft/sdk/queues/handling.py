@@ -71,8 +71,10 @@ class TaskHandling[K, V]:
 
     async def run(self, *, until_end: bool) -> None:
         """Handle tasks until the feed stops. Then let the running tasks finish, and close the feed."""
-        feed, token = self._feed, _current.set(self)
-        feed.is_driven, taking = True, None
+        feed = self._feed
+        token = _current.set(self)
+        feed.is_driven = True
+        taking = None
         try:
             if until_end:
                 await feed.stop_at_end()
@@ -173,23 +175,24 @@ class TaskHandling[K, V]:
             attempt.timer = self._loop.call_later(limit, self._expire, call, attempt)
             call.cancel()
         else:  # such calls would take up all slots, one by one
-            attempt.is_stuck, advice = (
-                True,
-                "Let CancelledError propagate, and give blocking calls a timeout.",
-            )
+            attempt.is_stuck = True
+            advice = "Let CancelledError propagate, and give blocking calls a timeout."
             attempt.task.release(attempt.timeout)
             self._feed.fail(
                 HandlerTimeoutError(f"{problem}, and cannot be cancelled. {advice}", attempt.task)
             )
 
     def _finish(self, call: asyncio.Task[None]) -> None:
-        attempt, feed = self._running.pop(call), self._feed
-        task, error = attempt.task, error_of(call)
+        attempt = self._running.pop(call)
+        feed = self._feed
+        task = attempt.task
+        error = error_of(call)
         self._slow.remove(call)
         if attempt.timer is not None:
             attempt.timer.cancel()
         if attempt.timeout is not None:
-            attempt.timeout.__cause__, error = error, attempt.timeout
+            attempt.timeout.__cause__ = error
+            error = attempt.timeout
         elif error is None and call.cancelling() and feed.stopped.is_set():  # the handler has caught that
             error = asyncio.CancelledError()
         if attempt.span is not None:
@@ -207,11 +210,11 @@ class TaskHandling[K, V]:
         feed.changed.set()
 
     def _report(self, attempt: _Attempt[K, V], error: BaseException | None) -> None:
-        task, feed, observer = attempt.task, self._feed, self._feed.observer
-        count, reason = (
-            task.delivery_count,
-            f"the handler has {task.outcome} it" if error is None else repr(error),
-        )
+        task = attempt.task
+        feed = self._feed
+        observer = self._feed.observer
+        count = task.delivery_count
+        reason = f"the handler has {task.outcome} it" if error is None else repr(error)
         if isinstance(error, asyncio.CancelledError) and feed.stopped.is_set():
             reason = "the worker has stopped, and has cancelled the handler (see drain_timeout_ms)"
         if task.outcome == "accepted":
@@ -221,7 +224,8 @@ class TaskHandling[K, V]:
             if observer is not None and attempt.span is not None and feed.group.dead_letter is not None:
                 observer.set_aside(attempt.span, feed.group.dead_letter, error)
         else:
-            level, most = logging.INFO if error is None else logging.WARNING, feed.group.attempts or "several"
+            level = logging.INFO if error is None else logging.WARNING
+            most = feed.group.attempts or "several"
             _log.log(
                 level, "attempt %d of %s for %r in queue %s failed: %s", count, most, task, feed.name, reason
             )

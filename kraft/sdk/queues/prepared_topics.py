@@ -25,7 +25,9 @@ class PreparedTopics:
         set_up: Callable[[str], Awaitable[None]],
         on_failure: Callable[[KafkaError], object],
     ) -> None:
-        self._member, self._set_up, self._on_failure = member, set_up, on_failure
+        self._member = member
+        self._set_up = set_up
+        self._on_failure = on_failure
         self._ids: dict[str, bytes] = {}
         """The id that each topic had when the group was set up for it."""
         self._renewals: dict[str, asyncio.Task[None]] = {}

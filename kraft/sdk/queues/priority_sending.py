@@ -33,7 +33,8 @@ class PrioritySending:
         self, record: EncodedRecord, priority: int, after: Duration | datetime | None
     ) -> RecordMetadata:
         """Store a record outside a transaction."""
-        runtime, record = self._runtime, await self.divert(record, priority)
+        runtime = self._runtime
+        record = await self.divert(record, priority)
         with runtime.part(SideTopics).restoring([record.topic]):
             if after is None:
                 return await runtime.sender.send(record)
@@ -41,14 +42,16 @@ class PrioritySending:
 
     async def deliver_delayed(self, topic: str) -> None:
         """Run the relays of a topic and of its priority topics, until the task is cancelled."""
-        runtime, found = self._runtime, set[str]()
+        runtime = self._runtime
+        found = set[str]()
 
         async def add(name: str) -> None:
             found.add(name)
 
         await runtime.partition_count(topic)
         # The topic's own relay reports the cluster's failures.
-        relays, watch = DelayRelays(runtime), PriorityWatch(runtime, lambda: [topic], add, lambda _: None)
+        relays = DelayRelays(runtime)
+        watch = PriorityWatch(runtime, lambda: [topic], add, lambda _: None)
         async with AsyncExitStack() as ends:
             ends.push_async_callback(relays.close)
             ends.push_async_callback(watch.close)

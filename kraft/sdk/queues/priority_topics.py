@@ -82,8 +82,10 @@ async def _look_up(runtime: ClientRuntime, names: list[str]) -> dict[str, int]:
 
 async def _retried[T](runtime: ClientRuntime, ask: Callable[[], Awaitable[T]]) -> T:
     """Ask for metadata until a broker responds; raises UnreachableError after the request timeout."""
-    cluster, clock = runtime.cluster, asyncio.get_running_loop().time
-    backoff, deadline = Backoff(cluster.options.retry), clock() + cluster.options.request_timeout
+    cluster = runtime.cluster
+    clock = asyncio.get_running_loop().time
+    backoff = Backoff(cluster.options.retry)
+    deadline = clock() + cluster.options.request_timeout
     with explained():
         while True:
             try:
@@ -108,8 +110,10 @@ class PriorityWatch:
         on_found: Callable[[str], Awaitable[None]],
         on_failure: Callable[[KafkaError], object],
     ) -> None:
-        self._runtime, self._topics = runtime, topics
-        self._on_found, self._on_failure = on_found, on_failure
+        self._runtime = runtime
+        self._topics = topics
+        self._on_found = on_found
+        self._on_failure = on_failure
         self._reported: set[str] = set()
         self._denied_until: dict[str, float] = {}
         self._turn = asyncio.Lock()
@@ -134,18 +138,21 @@ class PriorityWatch:
 
     def _missing(self) -> list[str]:
         """The names to ask for. Of a topic's denied names, the first stands for all."""
-        now, denied = asyncio.get_running_loop().time(), self._denied_until
+        now = asyncio.get_running_loop().time()
+        denied = self._denied_until
         names = dict.fromkeys(name for topic in self._topics() for name in _names_of(topic))
         self._reported = {
             each for each in self._reported if each in names and each in self._runtime.cluster.topics
         }
-        self._denied_until = denied = {name: denied[name] for name in names if name in denied}
+        denied = {name: denied[name] for name in names if name in denied}
+        self._denied_until = denied
         first = {split_priority(name)[0]: name for name in reversed(denied)}
         due = [name for name in first.values() if denied[name] <= now]
         return [*due, *(name for name in names if name not in self._reported and name not in denied)]
 
     def _note_denials(self, codes: dict[str, int]) -> None:
-        denied, until = self._denied_until, asyncio.get_running_loop().time() + _DENIED_PAUSE
+        denied = self._denied_until
+        until = asyncio.get_running_loop().time() + _DENIED_PAUSE
         hidden = [name for name, code in codes.items() if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED]
         for granted in (codes.keys() & denied.keys()) - set(hidden):
             for name in _names_of(split_priority(granted)[0]):

@@ -158,7 +158,8 @@ class AsyncQueue[K, V]:
             raise UsageError("The queue already has a handler. Raise concurrency=, or call queue() again.")
 
     def __aiter__(self) -> AsyncIterator[QueueTask[K, V]]:
-        tasks, observer = _Tasks(self), self._feed.observer
+        tasks = _Tasks(self)
+        observer = self._feed.observer
         return watched(tasks, tasks.__anext__, current_holder(), None, observer.loop if observer else None)
 
     def __anext__(self) -> Coroutine[Any, Any, QueueTask[K, V]]:
@@ -179,7 +180,8 @@ class AsyncQueue[K, V]:
 
     async def _poll(self, caller: RecordHolder, max_wait: float | None, most: int) -> list[QueueTask[K, V]]:
         self._check_taking()
-        feed, tasks = self._feed, []
+        feed = self._feed
+        tasks = []
         feed.want(most)
         try:
             with suppress(TimeoutError):
@@ -200,7 +202,8 @@ class AsyncQueue[K, V]:
         Raises CommitFailedError if an acceptance or a rejection was lost since the previous call.
         """
         await self._feed.member.flush()
-        lost, self._feed.lost_outcomes = self._feed.lost_outcomes, 0
+        lost = self._feed.lost_outcomes
+        self._feed.lost_outcomes = 0
         if lost:
             raise CommitFailedError(
                 f"Queue {self.name!r} has lost the outcome of {lost} of its tasks, which may run again."

@@ -160,7 +160,8 @@ class AsyncBackgroundHandler:
 
     async def _open(self, open_reader: Callable[[], Awaitable[object]]) -> None:
         """Retry through an outage: without a limit for a lazy client, and else for the request timeout."""
-        backoff, clock = Backoff(RESTARTS), asyncio.get_running_loop().time
+        backoff = Backoff(RESTARTS)
+        clock = asyncio.get_running_loop().time
         limit = math.inf if self._runtime.is_lazy else self._runtime.cluster.options.request_timeout
         deadline = clock() + limit
         while self._feed.is_new:

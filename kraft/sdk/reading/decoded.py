@@ -18,7 +18,8 @@ from kraft.sdk.typed_topic import TypedTopic
 class DecodedTopic[K, V]:
     """Deserialized keys and values by offset. Serializers are functions, which no other process can get."""
 
-    key_serializer = value_serializer = Serializer[Any](bytes, bytes)
+    key_serializer = Serializer[Any](bytes, bytes)
+    value_serializer = key_serializer
     types: tuple[Any, Any] = None, None
     """The type of the keys and the type of the values, for the columns of an Arrow table."""
 

@@ -26,7 +26,8 @@ class EndOffsets[K, V]:
 
     async def find(self) -> dict[TopicPartition, int]:
         """Ask for the present end offsets; raises UnknownTopicError or UnreachableError."""
-        before_end, self._feed.before_end = self._feed.before_end, None
+        before_end = self._feed.before_end
+        self._feed.before_end = None
         if before_end is not None:
             await before_end()
         self.offsets = await self._ask(self._feed.consumer.topics.names)
@@ -34,7 +35,8 @@ class EndOffsets[K, V]:
 
     async def renew(self) -> dict[TopicPartition, int]:
         """Drop the unreachable end offsets of deleted topics. A recreated topic gets new end offsets."""
-        topics, ends = self._feed.consumer.topics, self.offsets
+        topics = self._feed.consumer.topics
+        ends = self.offsets
         ids = topics.ids(ends)
         recreated = [name for name, now in ids.items() if now not in (b"", self._topic_ids[name])]
         renewed = await self._ask(recreated) if recreated else {}
@@ -72,7 +74,8 @@ class EndOffsets[K, V]:
         """Await `wait`. Raises UnreachableError if no partition nears its end within the request timeout."""
         limit = self._runtime.cluster.options.request_timeout
         while True:
-            before, timeout = self.behind(), asyncio.timeout(limit)
+            before = self.behind()
+            timeout = asyncio.timeout(limit)
             try:
                 async with timeout:
                     return await wait()
@@ -99,12 +102,14 @@ class FeedUntilEnd[K, V]:
 
     async def fill(self, max_wait: float, max_records: int) -> bool:
         """Like `RecordFeed.fill`. Also returns False at the end."""
-        feed, handout = self._feed, self._feed.handout
+        feed = self._feed
+        handout = self._feed.handout
         if feed.has_ended:
             return False
         # While records flow, the next fill needs no look at every partition.
         is_flowing = self._flowing_since == self._cluster.refreshed_at
-        self._flowing_since, refreshed_at = None, self._cluster.refreshed_at
+        self._flowing_since = None
+        refreshed_at = self._cluster.refreshed_at
         if not is_flowing:
             await self.ends.renew()
             feed.consumer.fetcher.hold(self.ends.reached())
@@ -119,7 +124,8 @@ class FeedUntilEnd[K, V]:
 
     async def _is_at_end(self) -> bool:
         """Whether this reader has read its partitions, and its group has committed the other partitions."""
-        behind, member = self.ends.behind(), self._feed.member
+        behind = self.ends.behind()
+        member = self._feed.member
         if member is None:
             return not behind
         assigned = member.consumer.assignment

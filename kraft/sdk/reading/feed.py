@@ -95,7 +95,8 @@ class RecordFeed[K, V]:
         *,
         auxiliary: bool = False,
     ) -> None:
-        self.settings = settings = reader_settings(runtime.settings, options)
+        settings = reader_settings(runtime.settings, options)
+        self.settings = settings
         if auxiliary:
             settings.pop("group_instance_id", None)
         self._is_auxiliary = auxiliary
@@ -106,12 +107,14 @@ class RecordFeed[K, V]:
         self.indexes = options.get("partitions")
         if "group_id" in settings:
             self.member = ReadingMember(runtime.cluster, topics, settings, topic_named)
-            self.consumer, self.handout = self.member.consumer, self.member.handout
+            self.consumer = self.member.consumer
+            self.handout = self.member.handout
             self.member.add_callbacks(
                 options.get("on_assigned"), options.get("on_revoked"), options.get("on_lost")
             )
         else:
-            fetching, max_age = reader_fetch_options(settings), settings["metadata_max_age_ms"] / 1000
+            fetching = reader_fetch_options(settings)
+            max_age = settings["metadata_max_age_ms"] / 1000
             self.consumer = TopicConsumer(runtime.cluster, topics, fetching, max_age, self.indexes)
             self.handout = Handout(self.consumer.fetcher, topic_named)
         self.turn_ends = math.inf
@@ -246,7 +249,8 @@ class RecordFeed[K, V]:
     def stop(self) -> None:
         """Hand out no more records, but stay in the group until `close`."""
         if self._state is _State.OPEN:
-            self._state, self.turn_ends = _State.STOPPED, -math.inf
+            self._state = _State.STOPPED
+            self.turn_ends = -math.inf
             self.limit_waits()
 
     @property
@@ -265,7 +269,8 @@ class RecordFeed[K, V]:
         if self._state not in (_State.OPEN, _State.STOPPED):
             return
         self._runtime.check()
-        self._state, self.turn_ends = _State.CLOSING, -math.inf
+        self._state = _State.CLOSING
+        self.turn_ends = -math.inf
         self._runtime.part(Vitals).feeds.pop(self, None)
         try:
             async with self.companions:
@@ -289,13 +294,15 @@ class RecordFeed[K, V]:
         self.check()
         if self.is_filling:
             raise UsageError("Another task is waiting on this reader. Give each task a reader of its own.")
-        handout, self.is_filling = self.handout, True
+        handout = self.handout
+        self.is_filling = True
         try:
             if time.monotonic() > self.turn_ends + _SLOW_HANDLER:
                 await asyncio.sleep(_CATCH_UP_PAUSE)
             self.turn_ends = time.monotonic()  # after a failure, the waiting records may lack their schemas
             if max_records and (handout.waiting or handout.ready):
-                max_wait, max_records = 0, 0
+                max_wait = 0
+                max_records = 0
             await self._poll(min(max_wait, self._longest_poll), max_records)
             await self._fetch_schemas()
         finally:

@@ -132,7 +132,8 @@ class Handout[K, V]:
 
     def moved_positions(self, busy: Container[TopicPartition]) -> dict[TopicPartition, int]:
         """The `positions` that may have changed since the last call. `busy` partitions are kept for later."""
-        moved, unread = self._fetcher.moved, list(self._not_handed_out())
+        moved = self._fetcher.moved
+        unread = list(self._not_handed_out())
         free = [each for each in moved if each not in busy]
         if not unread:
             for each in free:
@@ -200,7 +201,8 @@ class Handout[K, V]:
     def unpack(self) -> None:
         """Make the waiting records ready. A malformed batch raises once all earlier records are gone."""
         while self.waiting:
-            batch, before = self._first_batch(None), len(self.ready)
+            batch = self._first_batch(None)
+            before = len(self.ready)
             try:
                 self.ready.extend(batch)
             except DeserializationError:

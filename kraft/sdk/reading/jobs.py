@@ -38,6 +38,7 @@ class JobProgress:
 
     def confirm(self, unfinished: Iterable[tuple[TopicPartition, int]]) -> None:
         """Confirm each partition's records up to the first of the `unfinished` offsets."""
-        self.starts, self.is_mixed = {}, False
+        self.starts = {}
+        self.is_mixed = False
         for partition, offset in unfinished:
             self.add(partition, offset)

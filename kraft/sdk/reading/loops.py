@@ -115,7 +115,8 @@ def watched[T](
 
     A `for` statement gets an iterator of its own, which reports the ending of the loop.
     """
-    frame, before = sys._getframe(1).f_back, cancellations_of(owner)
+    frame = sys._getframe(1).f_back
+    before = cancellations_of(owner)
     is_statement = frame is not None and begins_loop(frame)
     # `break` in the user of a generator arrives in the generator as an exception, and perhaps much later.
     shows_failure = is_statement and not _is_generator(frame)
@@ -123,7 +124,8 @@ def watched[T](
         endings.note_start(owner, shows_failure=shows_failure)
         if not shows_failure:
             handed = _HandedIterator(step, owner, endings, trace)
-            iterator, step = cast("T", handed), handed.__next__
+            iterator = cast("T", handed)
+            step = handed.__next__
     if frame is None or not is_statement or (endings is None and trace is None):
         return iterator
 

@@ -175,7 +175,8 @@ class ReadingMember[K, V]:
 
     def _watch_hands(self) -> None:
         """Warn of records that stay in a hand while other tasks read on. No commit can pass such records."""
-        now, held = asyncio.get_running_loop().time(), next(iter(self.handout.in_hand.values()), None)
+        now = asyncio.get_running_loop().time()
+        held = next(iter(self.handout.in_hand.values()), None)
         if not held or self._oldest is not held[0]:
             self._oldest = held[0] if held else None
             self._warn_at = now + self.consumer.options.rebalance_timeout

@@ -56,9 +56,11 @@ class TopicReader[K, V]:
         options: ReadOptions,
     ) -> None:
         self.runtime = runtime
-        self.options = options = reader_options(options)
+        options = reader_options(options)
+        self.options = options
         self._feed = RecordFeed(runtime, topics, topic_named, options)
-        self._handout = handout = self._feed.handout
+        handout = self._feed.handout
+        self._handout = handout
         self._job = handout.job
         self._endings = LoopEndings(handout.in_hand.get, handout.fail, self._job, handout.confirm)
         self._fetcher = self._feed.consumer.fetcher
@@ -92,7 +94,8 @@ class TopicReader[K, V]:
         End with `close`, or with the client. Neither finishes the records that you took last: `commit` does.
         """
         await self.__aenter__()
-        self._has_block = self._job.has_block = False
+        self._has_block = False
+        self._job.has_block = False
         return self
 
     def __aexit__(
@@ -204,7 +207,8 @@ class TopicReader[K, V]:
 
     def _take_ready(self, caller: RecordHolder) -> ConsumerRecord[K, V] | None:
         """The shortcut of `kraft.sync`: the next record, if that needs no pass of the event loop."""
-        ready, in_hand = self._handout.ready, self._handout.in_hand
+        ready = self._handout.ready
+        in_hand = self._handout.in_hand
         if monotonic() > self._feed.turn_ends or not ready or caller not in in_hand:
             return None
         in_hand[caller] = (ready[0],)  # first, so that a KeyboardInterrupt cannot skip the record
@@ -248,7 +252,9 @@ class TopicReader[K, V]:
         self, caller: RecordHolder, max_wait: float, max_records: int | None
     ) -> list[ConsumerRecord[K, V]]:
         self._feed.check()
-        handout, most, began = self._handout, self._limit(max_records, least=0), monotonic()
+        handout = self._handout
+        most = self._limit(max_records, least=0)
+        began = monotonic()
         if not await self._wait(caller, max_wait, most):
             return []
         handout.unpack()
@@ -294,7 +300,8 @@ class TopicReader[K, V]:
         The default is `max_poll_records`. A failed batch is retried as a whole. With `dead_letter`, the batch
         is then halved again and again, and only the records that fail alone are set aside.
         """
-        limit, most = checked_timeout(handler, concurrency, timeout), self._limit(max_records, least=1)
+        limit = checked_timeout(handler, concurrency, timeout)
+        most = self._limit(max_records, least=1)
         self._give_up_iterating()
         self._handling = BatchHandling(
             self.runtime, self._feed, self._policy, handler, concurrency, limit, most
@@ -372,7 +379,8 @@ class TopicReader[K, V]:
                 "A reader with a handler, retries=, backoff= or dead_letter= cannot be iterated: "
                 "the reader would not see the loop's exceptions. Pass a function to records.handle()."
             )
-        handout, clock = self._handout, asyncio.get_running_loop().time
+        handout = self._handout
+        clock = asyncio.get_running_loop().time
         self._finish(caller)
         deadline = clock() + max_wait
         while await (self._until_end or self._feed).fill(deadline - clock(), most):

@@ -164,7 +164,8 @@ class ConsumerRecords[K, V](Sequence[ConsumerRecord[K, V]]):
 
     def values(self) -> list[V]:
         """Deserialize all values; raises DeserializationError."""
-        source, values = self._source, list[V]()
+        source = self._source
+        values = list[V]()
         for columns in self._columns():
             if source.value_serializer is BYTES and all(columns.values):
                 values += cast("list[V]", columns.values)

@@ -119,7 +119,8 @@ class AsyncTable[K, V](TableMapping[K, V]):
             )
 
     async def _follow(self) -> None:
-        feed, name = self._feed, self._topic.name
+        feed = self._feed
+        name = self._topic.name
         try:
             while await self._fill():
                 self._check_same_topic()

@@ -25,7 +25,8 @@ _FILLERS: Final = frozenset({"CACHE", "EXTENDED_ARG", "NOP"})
 
 def begins_loop(frame: FrameType) -> bool:
     """Whether the frame is asking for the iterator of its `for` statement."""
-    code, position = frame.f_code, frame.f_lasti
+    code = frame.f_code
+    position = frame.f_lasti
     return _at(code, position) in _LOOP_HEADS and not _is_in_comprehension(code, position)
 
 
@@ -35,7 +36,9 @@ class WatchedLoop:
     __slots__ = ("__anext__", "__next__", "_code", "_on_end")
 
     def __init__(self, frame: FrameType, step: Callable[[], Any], on_end: Callable[[bool], None]) -> None:
-        self.__anext__ = self.__next__ = step  # as slots, they add no call to each record
+        # As slots, they add no call to each record.
+        self.__anext__ = step
+        self.__next__ = step
         self._code = frame.f_code
         self._on_end = on_end
 

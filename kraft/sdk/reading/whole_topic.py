@@ -35,7 +35,8 @@ async def read_whole[K, V](
         assert reader._until_end is not None
         if since is not None and reader.assignment:
             await reader.seek_time(since)
-        batches, ends = reader.batches(), reader._until_end.ends
+        batches = reader.batches()
+        ends = reader._until_end.ends
         while (batch := await ends.while_advancing(lambda: anext(batches, None))) is not None:
             take(batch)
 

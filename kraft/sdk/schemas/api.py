@@ -56,7 +56,8 @@ class SchemaIds:
             if lock.failure is not None and lock.failure is not earlier:
                 raise copy(lock.failure)
             try:
-                schema_id = self._ids[key] = await register()
+                schema_id = await register()
+                self._ids[key] = schema_id
             except RegistryError as error:
                 lock.failure = error
                 raise
@@ -308,7 +309,8 @@ class RegistryApi:
             error = RegistryError(
                 f"The schema registry refused {method} {path}: {reason}.{_advice(status, code)}"
             )
-        error.status, error.error_code = status, code
+        error.status = status
+        error.error_code = code
         raise error
 
 

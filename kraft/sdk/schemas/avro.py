@@ -119,7 +119,8 @@ class AvroFormat[T](_ResolvingFormat[T]):
         except ValidationError as error:
             deepest = max(error.errors, key=lambda each: len(each.field))
             expected = deepest.schema["type"] if isinstance(deepest.schema, dict) else deepest.schema
-            got, path = type(deepest.datum).__name__, deepest.field.replace("$.$", "$")
+            got = type(deepest.datum).__name__
+            path = deepest.field.replace("$.$", "$")
             raise ValueError(
                 f"Expected Avro's `{expected}`, got an incompatible `{got}` - at `{path}`"
             ) from None

@@ -51,7 +51,8 @@ class _Resolution:
             self._unchanged = (_Resolution if is_derived else _Skipping)(writer, writer, is_derived=False)
 
     def decoder(self, written: Any, wanted: Any, path: str) -> _Decode:
-        old, new = self._writer.expand(written), self._reader.expand(wanted)
+        old = self._writer.expand(written)
+        new = self._reader.expand(wanted)
         if old["type"] == "union":
             return branch_decoder([self.decoder(each, wanted, path) for each in old["branches"]])
         if new["type"] == "union":
@@ -128,7 +129,8 @@ class _Resolution:
         self._records[old["name"], new["name"]] = decode  # first, since a record may contain itself
         sources = _sources([each["name"] for each in old["fields"]], new["fields"])
         for field in old["fields"]:
-            name, place = field["name"], f"{path}.{field['name']}"
+            name = field["name"]
+            place = f"{path}.{field['name']}"
             if (target := sources.get(name)) is not None:
                 steps.append((target["name"], self.decoder(field["type"], target["type"], place)))
             elif self._is_derived:
@@ -174,7 +176,9 @@ class _Resolution:
 
     def _scalar(self, old: Definition, new: Definition, path: str) -> _Decode:
         """A number keeps its meaning: the writer's unit or scale applies, never the reader's."""
-        read, was, now = _stored(old), logical_type(old), logical_type(new)
+        read = _stored(old)
+        was = logical_type(old)
+        now = logical_type(new)
         if (
             was
             and now

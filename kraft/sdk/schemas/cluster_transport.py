@@ -38,9 +38,11 @@ class ClusterTransport:
         """See `RegistryTransport`."""
         if body and len(body) > MAX_BODY_BYTES:
             raise RegistryError("The schema is too large for the registry. Split it by references.")
-        runtime, now = self._runtime.current(), asyncio.get_running_loop().time
+        runtime = self._runtime.current()
+        now = asyncio.get_running_loop().time
         runtime.check()
-        deadline, backoff = now() + runtime.cluster.options.request_timeout, Backoff(HTTP_RETRIES)
+        deadline = now() + runtime.cluster.options.request_timeout
+        backoff = Backoff(HTTP_RETRIES)
         while True:
             try:
                 response = await ask_registry(runtime.cluster, RegistryRequest(method, path, body or b""))

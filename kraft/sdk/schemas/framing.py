@@ -84,7 +84,8 @@ class WriterCache[T]:
         still wait to be decoded.
         """
         if generation > self._generation:
-            self._generation, self._doubted = generation, set(self.entries)
+            self._generation = generation
+            self._doubted = set(self.entries)
 
     async def fetch(
         self,

@@ -72,7 +72,8 @@ class HttpTransport:
 
     async def exchange(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         """See `RegistryTransport`."""
-        backoff, reason = Backoff(HTTP_RETRIES), "the registry is busy"
+        backoff = Backoff(HTTP_RETRIES)
+        reason = "the registry is busy"
         for attempt in range(1, HTTP_ATTEMPTS + 1):
             wait, earliest = min((self._wait_of(each), each.url) for each in self._addresses)
             if wait > self._longest_wait:

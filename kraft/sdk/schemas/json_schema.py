@@ -74,7 +74,8 @@ def derived_schema(kind: Any) -> dict[str, Any]:
     if uses_pydantic(kind):
         from pydantic import TypeAdapter
 
-        adapter, template = TypeAdapter(kind), _DEFINITIONS + "{model}"
+        adapter = TypeAdapter(kind)
+        template = _DEFINITIONS + "{model}"
         root = adapter.json_schema(ref_template=template, schema_generator=_with_stored_names())
         if ComputedFields(adapter.core_schema):
             _add_computed(root, adapter.json_schema(ref_template=template, mode="serialization"))
@@ -98,7 +99,8 @@ def _with_stored_names() -> Any:
 
     class Generator(GenerateJsonSchema):
         def model_schema(self, schema: Any) -> dict[str, Any]:
-            described, model = super().model_schema(schema), schema["cls"]
+            described = super().model_schema(schema)
+            model = schema["cls"]
             names = {
                 key: asked
                 for name in model.model_fields

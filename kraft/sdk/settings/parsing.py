@@ -80,7 +80,8 @@ def _checked(given: Mapping[str, object]) -> dict[str, object]:
                     raise SettingsError(
                         f"{spellings[keyword]} and {written} give one setting two values. Remove one of them."
                     )
-                settings[keyword], spellings[keyword] = value, written
+                settings[keyword] = value
+                spellings[keyword] = written
         else:
             _check_foreign(str(written), name, raw)
     is_bearer = settings.get("sasl_mechanism", "OAUTHBEARER") == "OAUTHBEARER"
@@ -123,20 +124,25 @@ def _converted(written: str, value: object, kind: object) -> object:
         for choice in get_args(kind):
             if str(value).lower() == choice.lower():
                 return choice
-        valid, expected = False, f"one of {', '.join(get_args(kind))}"
+        valid = False
+        expected = f"one of {', '.join(get_args(kind))}"
     elif kind == OffsetResetName:
         if str(value).lower() in get_args(get_args(kind)[0]):
             return str(value).lower()
         valid = reset_duration_ms(str(value)) is not None
         expected = "one of earliest, latest, none, or a duration like by_duration:PT1H"
     elif kind is SSLContext:
-        valid, expected = isinstance(value, SSLContext), "an ssl.SSLContext"
+        valid = isinstance(value, SSLContext)
+        expected = "an ssl.SSLContext"
     elif kind == bool | Telemetry:
-        valid, expected = isinstance(value, bool | Telemetry), "True, False or kraft.Telemetry(...)"
+        valid = isinstance(value, bool | Telemetry)
+        expected = "True, False or kraft.Telemetry(...)"
     elif kind == FilePath:
-        valid, expected = isinstance(value, str | os.PathLike), "a path"
+        valid = isinstance(value, str | os.PathLike)
+        expected = "a path"
     elif kind == TokenFunction:
-        valid, expected = callable(value), "a function that returns a token"
+        valid = callable(value)
+        expected = "a function that returns a token"
     else:
         try:
             return msgspec.convert(value, kind, strict=False)

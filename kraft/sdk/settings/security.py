@@ -87,7 +87,8 @@ def identity_of(settings: SecuritySettings) -> str:
 
 def authorities_of(settings: SecuritySettings) -> str | Path | None:
     """The trusted authorities: PEM, a hashed directory, or None for the system's. Raises SettingsError."""
-    location, text = settings.get("ssl_truststore_location"), settings.get("ssl_truststore_certificates")
+    location = settings.get("ssl_truststore_location")
+    text = settings.get("ssl_truststore_certificates")
     if not location:
         return text
     if text is not None:

@@ -126,7 +126,8 @@ class Operation:
 
     def end(self, error: BaseException | str | None = None) -> None:
         """End the span, and record its duration. A text is the type of an unknown exception."""
-        span, summary = self.span, None
+        span = self.span
+        summary = None
         if error is not None:
             self.attributes[ERROR] = error if isinstance(error, str) else error_type(error)
         if isinstance(error, BaseException) and span.is_recording():
@@ -174,7 +175,8 @@ class ClientTelemetry:
 
     def readings(self, metric: str) -> list[tuple[Attributes, int]]:
         """See `Observed`. Containers are copied in one step, since the event loop may change them."""
-        cluster, attributes = self.cluster, {**self.common, **self._client}
+        cluster = self.cluster
+        attributes = {**self.common, **self._client}
         if metric == LAG:
             return [each for lags in self.lags.copy().values() for each in lags]
         if metric == REQUEST_RETRIES:
@@ -217,7 +219,8 @@ class ClientTelemetry:
             topic = topic.removeprefix(DELAY_PREFIX)
             if name == "send":
                 name = "cancel" if TOMBSTONE in details else "schedule"
-        attributes, headers = self.attributes(name, {TOPIC: topic}), headers or ()
+        attributes = self.attributes(name, {TOPIC: topic})
+        headers = headers or ()
         if (origin := self.headers.origin(headers)) is not None:
             return self.begin(attributes, SpanKind.CLIENT, details, links=[Link(origin)]), list(headers)
         operation = self.begin(attributes, SpanKind.PRODUCER, details)

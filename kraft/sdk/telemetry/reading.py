@@ -112,11 +112,10 @@ class ReadObserver:
 
     def polled(self, records: Sequence[AnyRecord], seconds: float) -> None:
         """Report a `poll` that has returned records after `seconds`."""
-        telemetry, began_ns = self._telemetry, time.time_ns() - int(seconds * 1e9)
-        attributes, details = (
-            telemetry.attributes("poll", self._shared_place(records)),
-            {BATCH_SIZE: len(records)},
-        )
+        telemetry = self._telemetry
+        began_ns = time.time_ns() - int(seconds * 1e9)
+        attributes = telemetry.attributes("poll", self._shared_place(records))
+        details = {BATCH_SIZE: len(records)}
         telemetry.begin(
             attributes, SpanKind.CLIENT, details, links=self._links(records), began_ns=began_ns
         ).end()
@@ -124,15 +123,18 @@ class ReadObserver:
 
     def begin(self, handled: Handled, attempt: int | None = None) -> ProcessSpan:
         """Start a span. A record's span continues the sender's trace; a batch's span links to the senders."""
-        telemetry, parent = self._telemetry, context.get_current()
+        telemetry = self._telemetry
+        parent = context.get_current()
         details = {} if attempt is None else {"kraft.attempt": attempt}
         if isinstance(handled, ConsumerRecord):
-            records, own = [handled], {OFFSET: handled.offset, **body_of(handled.raw_value)}
+            records = [handled]
+            own = {OFFSET: handled.offset, **body_of(handled.raw_value)}
             parent = telemetry.headers.context(handled.headers, parent)
         else:
             records = list(handled)
             own = {BATCH_SIZE: len(records)}
-        links, outer = self._links(records), get_current_span()
+        links = self._links(records)
+        outer = get_current_span()
         if outer is not get_current_span(parent) and outer.get_span_context().is_valid:
             links.append(Link(outer.get_span_context()))
         attributes = telemetry.attributes("process", self._shared_place(records))
@@ -249,7 +251,8 @@ class TracedLoop:
 
     def end(self, error: str | None = None) -> None:
         """End the current item's span."""
-        span, self._span = self._span, None
+        span = self._span
+        self._span = None
         if span is not None:
             span.end(error)
 

@@ -91,7 +91,8 @@ class ObservedSender(RecordSender):
         return partition, batch, indexes
 
     async def _queue_all(self, chunk: EncodedChunk) -> Places:
-        telemetry, details = self.telemetry, {BATCH_SIZE: len(chunk.values)}
+        telemetry = self.telemetry
+        details = {BATCH_SIZE: len(chunk.values)}
         operation, headers = telemetry.begin_sending("send", chunk.topic, chunk.headers, details)
         try:
             places = await super()._queue_all(chunk._replace(headers=headers))

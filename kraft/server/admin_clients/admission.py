@@ -114,7 +114,8 @@ class Admission:
         asked = {
             each.strip() for each in (config.static.get(_MECHANISMS, "") if own is None else own).split(",")
         }
-        http, lifetime_ms = config.sasl.http, config.settings["connections.max.reauth.ms"]
+        http = config.sasl.http
+        lifetime_ms = config.settings["connections.max.reauth.ms"]
         assert isinstance(lifetime_ms, int)
         usable = {SCRAM_SHA_256: True, SCRAM_SHA_512: True, PLAIN: http.plain_users, OAUTHBEARER: http.oauth}
         mechanisms = {name: max(0, lifetime_ms) for name in usable if usable[name] and name in asked}

@@ -60,7 +60,8 @@ class ControllerParts(msgspec.Struct, frozen=True):
 
 
 def _context(parts: ControllerParts, metadata: MetadataCache) -> AdminContext:
-    config, now = parts.config, parts.clock.monotonic
+    config = parts.config
+    now = parts.clock.monotonic
     control = AccessControl(config.settings.__getitem__, lambda: metadata.image, now)
     control.audit = parts.audit
     return AdminContext(
@@ -79,11 +80,13 @@ class AdminClients:
     """The admin clients of one controller. They see the controller's metadata, also beside a broker."""
 
     def __init__(self, parts: ControllerParts) -> None:
-        config, clock = parts.config, parts.clock
+        config = parts.config
+        clock = parts.clock
         self._parts = parts
         self._listener = config.network.node_listener_name
         self._admission = Admission(config, parts.tls)
-        self._metadata = metadata = MetadataCache()
+        metadata = MetadataCache()
+        self._metadata = metadata
         self._requests = AdminRequests(
             _context(parts, metadata), lambda: parts.member.voter_addresses, parts.on_failure
         )
@@ -179,7 +182,8 @@ class AdminClients:
         return None
 
     def _follow_metadata(self) -> None:
-        old, new = self._metadata.image, self._parts.member.service.image
+        old = self._metadata.image
+        new = self._parts.member.service.image
         if new is not old:
             self._metadata.publish(new)
             self._logins.metadata_changed(MetadataDelta(old, new))

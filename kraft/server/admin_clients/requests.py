@@ -68,7 +68,8 @@ class AdminRequests:
 
     def _handlers(self) -> dict[ApiKey, MessageHandler]:
         context = self._context
-        acls, unsecured = AclHandlers(context), WithoutSasl()
+        acls = AclHandlers(context)
+        unsecured = WithoutSasl()
         voters = RaftVoterHandlers(context.controller, context.cluster_id)
         return {
             ApiKey.SASL_HANDSHAKE: unsecured.sasl_handshake,
@@ -91,7 +92,8 @@ class AdminRequests:
 
     def api_versions(self, request: Request) -> Sequence[bytes]:
         """Respond with this port's requests, and the cluster's features."""
-        key, image = ApiKey.API_VERSIONS, self._context.metadata.image
+        key = ApiKey.API_VERSIONS
+        image = self._context.metadata.image
         code = api_versions_error(self._context, decode_request(key, request.version, request.body))
         response = ApiVersionsResponse(code)
         if not code:

@@ -136,7 +136,9 @@ def _replication(
     on_roles_changed: Callable[[], None],
     on_synced: Callable[[ReplicaFetcher], None],
 ) -> _Replication:
-    configuration, clock, replicas = base.configuration, base.clock, base.replicas
+    configuration = base.configuration
+    clock = base.clock
+    replicas = base.replicas
     settings = FetchSettings(
         wait=configuration.seconds("replica.fetch.wait.max.ms"),
         max_bytes=configuration.number("replica.fetch.response.max.bytes"),
@@ -268,7 +270,8 @@ def _liveness(
     replication: _Replication,
     roles_changed: Callable[[], None],
 ) -> _Liveness:
-    node_id, configuration = base.identity.node_id, base.configuration
+    node_id = base.identity.node_id
+    configuration = base.configuration
     session_timeout = configuration.seconds("broker.session.timeout.ms")
     full_disks = FullDisks(base, replication.changes.open_postponed)
     sources = HeartbeatSources(
@@ -315,7 +318,8 @@ class _Coordination(msgspec.Struct, frozen=True):
 def _coordination(
     base: BrokerBase, lease: CoordinatorLease, on_pending_states: Callable[[str], object]
 ) -> _Coordination:
-    node_id, expiry = base.identity.node_id, base.directories.expiry
+    node_id = base.identity.node_id
+    expiry = base.directories.expiry
     offsets_retention_ms = base.configuration.number("offsets.retention.minutes") * 60_000
 
     def has_restored_offsets() -> bool:
@@ -392,7 +396,8 @@ def _context(
     iceberg: Iceberg,
     network: BrokerNetwork,
 ) -> BrokerContext:
-    configuration, topics = base.configuration, coordination.internal_topics
+    configuration = base.configuration
+    topics = coordination.internal_topics
     access = AccessControl(configuration.value, lambda: base.metadata.image, base.clock.monotonic)
     traffic = BrokerTraffic(lambda: base.replicas.topics)
     shares = _shares(base, coordination, maintenance.durability, access, traffic)
@@ -494,7 +499,8 @@ class BrokerServer:
             directories = open_directories(
                 on_offline_logs=self._logs_went_offline, load_observers=[WatchedLoads(stalls).begin]
             )
-        turns, make_peer = Turns(clock.monotonic), network.make_peer
+        turns = Turns(clock.monotonic)
+        make_peer = network.make_peer
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         links = ControllerLinks(identity.node_id, network.controllers, make_peer, self._heartbeat_now)
         outbox: PendingWork[LocalReplica] = PendingWork(
@@ -504,7 +510,7 @@ class BrokerServer:
             start_load,
             self._remote_reader,
         )
-        base = self._base = BrokerBase(
+        base = BrokerBase(
             identity=identity,
             configuration=configuration,
             directories=directories,
@@ -527,6 +533,7 @@ class BrokerServer:
                 self._late_role,
             ),
         )
+        self._base = base
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
         bucket = Bucket(self, base, self._replication.syncs, network.open_store, self._overdue_erasures)
         iceberg = Iceberg(self, base, bucket)
@@ -543,10 +550,12 @@ class BrokerServer:
         # The parts that the node, its status and its metrics use.
         self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
         self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
-        self.dispatcher, self.listeners = self._clients.dispatcher, self._clients.listeners
+        self.dispatcher = self._clients.dispatcher
+        self.listeners = self._clients.listeners
         self.fetch_sessions = self._clients.fetch_sessions
         self.metadata = base.metadata
-        self.controller, self.controller_links = base.controller, links
+        self.controller = base.controller
+        self.controller_links = links
         self.replicas = base.replicas
         self.groups = self._coordination.groups
         self.transactions = self._coordination.transactions
@@ -576,7 +585,9 @@ class BrokerServer:
 
     def _list_parts(self) -> tuple[Part, ...]:
         """All parts. `part.py` says what the order means."""
-        base, replication, maintenance = self._base, self._replication, self._maintenance
+        base = self._base
+        replication = self._replication
+        maintenance = self._maintenance
         sizes = partial(
             report_sizes, base.replicas, base.metadata, base.controller, base.configuration, base.turns
         )
@@ -747,7 +758,8 @@ class BrokerServer:
 
     def _apply_latest(self) -> None:
         # Metadata from before this registration, or from a later one on, describe another incarnation.
-        image, epoch = self._latest, self.controller.broker_epoch
+        image = self._latest
+        epoch = self.controller.broker_epoch
         if image is None or epoch < 0 or image.offset < epoch:
             return
         if not self._base.directories.memory.accepts(image):

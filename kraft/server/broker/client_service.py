@@ -54,7 +54,9 @@ class ClientService(Part):
 
     def __init__(self, context: BrokerContext, producer_ids: ProducerIds, security: ClientSecurity) -> None:
         self._context = context
-        configuration, clock, audit = context.configuration, context.clock, context.rights.audit
+        configuration = context.configuration
+        clock = context.clock
+        audit = context.rights.audit
         self.fetch_sessions = FetchSessionCache(
             configuration.number("max.incremental.fetch.session.cache.slots"), clock.wall_ms()
         )

@@ -232,12 +232,14 @@ class BrokerConfiguration:
     def _resolve(self, image: MetadataImage, topic: str) -> _Resolved:
         last = self._last
         if last is None or last[0] is not image.configs.version or last[1] != topic:
-            last = self._last = image.configs.version, topic, self._look_up(image, topic)
+            last = image.configs.version, topic, self._look_up(image, topic)
+            self._last = last
         return last[2]
 
     def _look_up(self, image: MetadataImage, topic: str) -> _Resolved:
         layers = self.layers(image, topic)
-        key, sources = frozenset(layers.topic.items()), (layers.broker, layers.cluster)
+        key = frozenset(layers.topic.items())
+        sources = (layers.broker, layers.cluster)
         known = self._by_overrides.get(key)
         if known is not None and known.sources == sources:
             return known

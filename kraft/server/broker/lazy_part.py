@@ -64,7 +64,8 @@ class LazyPart[Group: PartGroup](Part):
         return self.loaded or self._load()
 
     def _load(self) -> Group:
-        group = self.loaded = self._build()
+        group = self._build()
+        self.loaded = group
         self._host.insert_parts(self, group.parts)
         if self._received is not EMPTY_IMAGE:
             for part in group.parts:

@@ -47,13 +47,15 @@ def build_config(
     of_plugins = [name for name in given if name not in keys and report(name)]
     membership = read_membership(reader)
     network = read_network(reader, membership, machine)
-    own, secured = network.advertised_node_listener, is_secured(reader, network)
+    own = network.advertised_node_listener
+    secured = is_secured(reader, network)
     proofs_beside = partial(read_proofs, reader, membership, network, machine)
     cluster = read_cluster(reader, membership, own, machine, proofs_beside, is_secured=secured)
     if reader.valid("cluster.secret") or not machine.stands_in_for_kafka:  # else the secret brings the TLS
         check_links(reader, membership, network, cluster.proofs)
     named_dirs, named_metadata_dir = _read_directories(reader)
-    log_dirs, metadata_dir = tuple(map(own_directory, named_dirs)), own_directory(named_metadata_dir)
+    log_dirs = tuple(map(own_directory, named_dirs))
+    metadata_dir = own_directory(named_metadata_dir)
     rack = reader.take("broker.rack", str) or None
     drop_invalid_tunings(reader)
     values = {name: _take_value(reader, key) for name, key in keys.items() if name in reader.unread}

@@ -184,7 +184,8 @@ def _default_secret(
         try:
             return machine.local_secret()
         except (OSError, ValueError) as error:
-            why, may_be_open = f"a generated secret cannot be shared ({error})", False
+            why = f"a generated secret cannot be shared ({error})"
+            may_be_open = False
     if membership.is_whole_cluster and not is_open_container and not machine.meets_in_zookeeper:
         return None
     if may_be_open:  # the compose files of Kafka's image ask for plaintext between nodes, and have no secret

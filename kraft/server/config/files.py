@@ -40,9 +40,12 @@ def parse_properties(text: str, name: str) -> dict[str, Setting]:
     for number, raw_key, raw_value in escaped_properties(text):
         unreadable = None
         try:
-            key, value = unescape(raw_key), unescape(raw_value).rstrip()
+            key = unescape(raw_key)
+            value = unescape(raw_value).rstrip()
         except ValueError as error:
-            key, value, unreadable = raw_key, raw_value, str(error)
+            key = raw_key
+            value = raw_value
+            unreadable = str(error)
         repeats = settings.pop(key).origin if key in settings else None
         settings[key] = Setting(value, f"{name}:{number}", SettingSource.FILE, repeats, unreadable)
     return settings

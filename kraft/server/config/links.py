@@ -52,7 +52,8 @@ def check_links(
         reader.refuse(_INTER_BROKER, f"not a protocol. Use one of {', '.join(SecurityProtocol.__members__)}")
     if not reader.valid(_PROTOCOLS, "listeners", _INTER_BROKER):
         return
-    name, is_optional = network.node_listener_name, _text(reader, _OPTIONAL) == "TRUE"
+    name = network.node_listener_name
+    is_optional = _text(reader, _OPTIONAL) == "TRUE"
     remedy = f"Set {name}:SSL in {_PROTOCOLS} on all nodes; docs/security.md has the steps"
     if name in dict(network.listeners) and network.node_protocol is not SecurityProtocol.PLAINTEXT:
         reader.refuse("listeners", f"{name} is the name of node.listener. Give this listener another name")

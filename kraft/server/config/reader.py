@@ -71,7 +71,8 @@ class SettingsReader:
 
     def substitute(self, name: str, setting: Setting) -> None:
         """Replace a setting that has not been taken."""
-        self.given[name] = self.unread[name] = setting
+        self.given[name] = setting
+        self.unread[name] = setting
 
     def withhold(self, name: str, instead: str, reason: str) -> None:
         """Drop a setting whose name must not be shown, and refuse the key `instead`, once."""

@@ -187,7 +187,8 @@ class _ListenerKeys:
         )
 
     def _mechanisms(self) -> list[str]:
-        key, asked = self._name(_ENABLED), self._items(_ENABLED)
+        key = self._name(_ENABLED)
+        asked = self._items(_ENABLED)
         served = [each for each in dict.fromkeys(asked) if each in MECHANISMS]
         # As in Kafka, a name that no client can use does no harm beside a mechanism that works.
         report = self._reader.warn if served else self._reader.refuse
@@ -205,7 +206,8 @@ class _ListenerKeys:
         report = self._reader.refuse if is_alone else self._reader.warn
         source, modules = self._modules(GSSAPI, report)
         options = next((each.options for each in modules if each.name == _MODULES[GSSAPI]), {})
-        keytab, principal = options.get("keyTab"), options.get("principal")
+        keytab = options.get("keyTab")
+        principal = options.get("principal")
         if not self._reader.valid(source):
             return None
         if not keytab or not principal:
@@ -246,7 +248,8 @@ class _ListenerKeys:
 
     def _own_modules(self, mechanism: str, report: _Report) -> list[LoginModule]:
         """The entry in the mechanism's `sasl.jaas.config`, if that key is set and right."""
-        key, expected = self._prefixed(_JAAS, mechanism), _MODULES[_family(mechanism)]
+        key = self._prefixed(_JAAS, mechanism)
+        expected = _MODULES[_family(mechanism)]
         if not (text := self._values.get(key)):
             return []
         try:
@@ -330,7 +333,8 @@ class _ListenerKeys:
             parts = urlsplit(url)
             is_web = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
         except ValueError:
-            parts, is_web = urlsplit(""), False
+            parts = urlsplit("")
+            is_web = False
         if "@" in parts.netloc:
             self._reader.refuse(key, "DescribeConfigs shows this setting. Remove the user and the password")
         elif url and not is_web and not (parts.scheme == "file" and parts.path and not parts.netloc):

@@ -93,7 +93,8 @@ def _key_of(variable: str, prefix: str) -> str:
 def _from_secret_file(name: str, file: str, environment: Mapping[str, str]) -> Setting:
     """The path of a store, or the password that a file holds."""
     folder = environment.get(IMAGE_ROOT, "").rstrip("/") + _IMAGE_SECRETS
-    path, source = os.path.join(folder, file), SettingSource.KAFKA_VARIABLE
+    path = os.path.join(folder, file)
+    source = SettingSource.KAFKA_VARIABLE
     if name.endswith("_FILENAME"):
         return Setting(path, name, source)
     try:

@@ -86,7 +86,8 @@ class Autopilot:
     def state_changed(self) -> None:
         """Follow the service's image and leadership."""
         service = self._service
-        is_new_term, self._leadership = self._leadership != service.leadership, service.leadership
+        is_new_term = self._leadership != service.leadership
+        self._leadership = service.leadership
         if not is_engaged(service.image):
             self._memory = None
         elif self._memory is None:
@@ -103,7 +104,8 @@ class Autopilot:
             self._engaged.set()
 
     def _remember(self, memory: AutopilotMemory, *, is_new_term: bool) -> None:
-        service, now = self._service, self._clock.monotonic()
+        service = self._service
+        now = self._clock.monotonic()
         if is_new_term:
             has_leader = service.leadership.leader_id is not None
             memory.note_leadership(now, has_leader=has_leader, is_active=service.active)
@@ -115,7 +117,8 @@ class Autopilot:
 
     def _new_memory(self) -> AutopilotMemory:
 
-        memory, self._brokers = AutopilotMemory(), None
+        memory = AutopilotMemory()
+        self._brokers = None
         self._remember(memory, is_new_term=True)
         return memory
 

@@ -36,7 +36,8 @@ class Journal:
 
     def note_decision(self, plan: Plan, survey: ReplicaCounts) -> list[Move]:
         """Log what is new in a decision. Returns the moves that have reached their targets since the last."""
-        last, self._last = self._last, plan
+        last = self._last
+        self._last = plan
         if plan.outage and plan.outage != last.outage:
             self._events.warning("autopilot.outage", nodes=",".join(map(str, plan.outage)))
             self._keep(f"Stopped, since nodes {some_of(plan.outage)} are down at once.")

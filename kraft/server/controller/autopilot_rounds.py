@@ -97,7 +97,8 @@ class Rounds:
     async def describe(self) -> AutopilotStatus:
         """The status for operators."""
         async with self._deciding:
-            now, service = self._clock.monotonic(), self._service
+            now = self._clock.monotonic()
+            service = self._service
             down = {each: self._memory.down_for(each, now) or 0.0 for each in service.image.brokers}
             situation = self._situation(now)
             voters = situation.roster.voters if situation.roster else ()
@@ -120,7 +121,9 @@ class Rounds:
         now = self._clock.monotonic()
         if not self._service.active or self._service.leadership.term != self._term:
             return INTERVAL
-        self.plan, self._decided_on, self._decided_at = plan, essence, began
+        self.plan = plan
+        self._decided_on = essence
+        self._decided_at = began
         self._memory.note_survey(survey, now, has_outage=bool(plan.outage))
         self._absent.note(survey, now)
         for move in self._journal.note_decision(plan, survey):
@@ -165,8 +168,10 @@ class Rounds:
             self._moved_at = self._clock.monotonic()  # the next change is usually due at once
 
     def _situation(self, now: float) -> Situation:
-        service, memory = self._service, self._memory
-        image, roster = service.image, self._voters.roster()
+        service = self._service
+        memory = self._memory
+        image = service.image
+        roster = self._voters.roster()
         settings = AutopilotSettings.of(image, self._config.static)
         return Situation(
             View(self._config, image),

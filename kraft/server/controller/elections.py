@@ -52,7 +52,8 @@ class PartitionElections:
         """Count and log the elections in a committed change. `now` is monotonic seconds."""
         unnamed: Counter[UncleanReason] = Counter()
         for change in delta.partitions:
-            old, leader = change.old, change.new.leader
+            old = change.old
+            leader = change.new.leader
             if old is None or leader in (old.leader, NO_LEADER):
                 continue
             self.count += 1

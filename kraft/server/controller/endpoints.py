@@ -221,7 +221,8 @@ class ControllerEndpoints:
         self._wake_feeds()
 
     def _wake_feeds(self) -> None:
-        changed, self._changed = self._changed, asyncio.Event()
+        changed = self._changed
+        self._changed = asyncio.Event()
         changed.set()
 
     async def _feed(self, _link: Link, value: Any) -> AsyncIterator[CallResult]:
@@ -268,12 +269,14 @@ def _command_id(link: Link, value: Any) -> CommandId | None:
 
 def _in_items(batches: Sequence[CommittedBatch]) -> Iterator[Sequence[CommittedBatch]]:
     """Group batches into feed items of the target size, for brokers that are far behind."""
-    first = size = 0
+    first = 0
+    size = 0
     for number, batch in enumerate(batches, 1):
         size += sum(map(len, batch.records))
         if size >= FEED_ITEM or number == len(batches):
             yield batches[first:number]
-            first, size = number, 0
+            first = number
+            size = 0
 
 
 def _in_pieces(snapshot: bytes, next_offset: int) -> Iterator[CallResult]:

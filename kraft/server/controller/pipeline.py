@@ -110,7 +110,8 @@ class Pipeline:
 
     def stop(self) -> list[EncodedStep]:
         """Stop proposing, and return the steps that are still queued."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         self._forget(waiting)
         return waiting
 
@@ -124,7 +125,9 @@ class Pipeline:
 
     def _next_share(self) -> _Proposal:
         """Take the steps that fit into one proposal."""
-        count = records = size = 0
+        count = 0
+        records = 0
+        size = 0
         for decided in self._waiting:
             larger = size + decided.size
             if count and (records >= MAX_RECORDS_PER_PROPOSAL or larger > self._log.max_batch_bytes):
@@ -137,10 +140,12 @@ class Pipeline:
     def _propose_share(self, share: list[EncodedStep], size: int) -> None:
         records = [record for decided in share for record in decided.records]
         if records:
-            proposal = self._last = _Proposal(share, size, self._times.now())
+            proposal = _Proposal(share, size, self._times.now())
+            self._last = proposal
             self._in_log += 1
             self._bytes_in_log += size
-            offset, self._offset = self._offset, self._offset + len(records)
+            offset = self._offset
+            self._offset = self._offset + len(records)
             self._log.propose(self._term, offset, records, lambda outcome: self._done(proposal, outcome))
         elif self._last is not None:
             # A reply without records still waits, since it may depend on earlier in-flight records.

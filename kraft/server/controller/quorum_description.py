@@ -41,13 +41,15 @@ class QuorumDescriber:
 
     def note_heartbeat(self, broker_id: int) -> None:
         """Record a heartbeat that the active controller has accepted. It stands for a broker's fetch."""
-        now = self._heard_at[broker_id] = self._clock.monotonic()
+        now = self._clock.monotonic()
+        self._heard_at[broker_id] = now
         if self._service.metadata_offset(broker_id) >= self._service.image.offset:
             self._caught_up_at[broker_id] = now
 
     def describe(self) -> QuorumDescription:
         """See `metadata.calls.DESCRIBE_QUORUM`."""
-        status, addresses = self._driver.status(), self._addresses()
+        status = self._driver.status()
+        addresses = self._addresses()
         offset = self._clock.wall_ms() - round(self._clock.monotonic() * 1000)
 
         def wall(seconds: float | None) -> int:

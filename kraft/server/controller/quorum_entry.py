@@ -131,7 +131,8 @@ class QuorumEntry:
         return leader_id if is_linked else None
 
     def _ask_to_vote(self, leader_id: int) -> None:
-        own, marks = self._driver.own, self._service.image.controller_marks
+        own = self._driver.own
+        marks = self._service.image.controller_marks
         is_removed = not self._driver.is_voter and was_removed(marks, own.node_id, own.directory_id)
         if is_removed and not self._knows_removal:
             self._events.warning(
@@ -141,7 +142,8 @@ class QuorumEntry:
                 ),
                 advice=f"Stop it, or add it with `kraft quorum add {own.node_id}`.",
             )
-        self._knows_removal, self._has_met_leader = is_removed, True
+        self._knows_removal = is_removed
+        self._has_met_leader = True
         if self._settings.auto_join and not self._driver.is_voter and not is_removed:
             self._links.notify(leader_id, APPLY, None)
 
@@ -151,7 +153,8 @@ class QuorumEntry:
 
     async def _search(self) -> None:
         servers = self._servers()
-        connected, began = asyncio.Event(), self._monotonic()
+        connected = asyncio.Event()
+        began = self._monotonic()
         peers = [self._make_peer(ANY_NODE, server, connected.set, lambda: None) for server in servers]
         async with contextlib.AsyncExitStack() as stack:
             for peer in peers:
@@ -180,12 +183,11 @@ class QuorumEntry:
                 "The first controller of a new cluster needs controller.quorum.standalone=true."
             )
         elif not any(each.is_dynamic for each in known):
-            reason, advice = (
-                "the quorum is static",
-                f"Run `kraft features upgrade {KRAFT_VERSION}`.",
-            )
+            reason = "the quorum is static"
+            advice = f"Run `kraft features upgrade {KRAFT_VERSION}`."
         elif all(each.leader_id is None for each in known):
-            reason, advice = "the quorum has no active controller", "Start a majority of the voters."
+            reason = "the quorum has no active controller"
+            advice = "Start a majority of the voters."
             advice += " If their disks are lost, use `kraft-node recover`; see docs/recovery.md."
         else:
             reason = "the active controller cannot reach this one at {}:{}".format(*self._driver.own.address)

@@ -74,7 +74,8 @@ class TransportLinks:
                 listener = self._listener()
                 (listener.link_opened if peer.connected else listener.link_closed)(peer_id)
 
-        peer = self.peers[peer_id] = make_peer(peer_id, address, report, report)
+        peer = make_peer(peer_id, address, report, report)
+        self.peers[peer_id] = peer
         peer.start()
 
     async def close(self) -> None:

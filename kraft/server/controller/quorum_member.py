@@ -160,7 +160,8 @@ class QuorumMember:
     @property
     def has_current_metadata(self) -> bool:
         """Whether the active controller is within reach, and an entry of its term is committed here."""
-        status, (_, committed_term) = self.driver.status(), self.driver.last_committed
+        status = self.driver.status()
+        (_, committed_term) = self.driver.last_committed
         return status.leader_id is not None and committed_term == status.term
 
     @property
@@ -192,7 +193,8 @@ class QuorumMember:
 
     def known_quorum(self) -> KnownQuorum:
         """This controller's knowledge of its quorum."""
-        driver, leader_id = self.driver, self.driver.status().leader_id
+        driver = self.driver
+        leader_id = self.driver.status().leader_id
         return KnownQuorum(
             driver.node_id, self.voter_addresses, driver.voters.is_dynamic, leader_id, self.service.origin
         )
@@ -234,7 +236,8 @@ class QuorumMember:
         voters = self.voter_addresses
         if not self.driver.voters.is_dynamic or (voters, self.is_voter) == (self._published, self._was_voter):
             return
-        self._published, self._was_voter = voters, self.is_voter
+        self._published = voters
+        self._was_voter = self.is_voter
         Events("quorum").info(
             "quorum.voters",
             voters=",".join(f"{node_id}@{host}:{port}" for node_id, (host, port) in voters.items()),
@@ -255,7 +258,8 @@ class QuorumMember:
         self.loop_watch.note(self._loop.time() - due)
         self._cancel_timer()
         now = self._clock.monotonic()
-        driver, links = self.driver, self.links
+        driver = self.driver
+        links = self.links
         view = QuorumView(
             leader_id=driver.leadership.leader_id,
             connected=links.connected(),
@@ -280,7 +284,8 @@ class QuorumMember:
 
     def describe_quorum(self) -> QuorumDescription:
         """See `metadata.calls.DESCRIBE_QUORUM`."""
-        roster, rounds = self.voters.roster(), self.autopilot.rounds
+        roster = self.voters.roster()
+        rounds = self.autopilot.rounds
         is_changing = roster is not None and (
             roster.is_changing
             or self.voters.is_promotion_due(roster)

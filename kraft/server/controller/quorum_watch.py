@@ -35,14 +35,16 @@ class QuorumWatch:
     def __init__(self, config: QuorumConfig, now: float) -> None:
         self._config = config
         self._patience = max(REPORT_AFTER, 2 * config.election_timeout_max)
-        self._leader_seen_at = self._checked_at = now
+        self._leader_seen_at = now
+        self._checked_at = now
         self._heard_at: dict[int, float] = {}
         self._logged: tuple[str, float] | None = None
         self._events = Events("quorum")
 
     def check(self, view: QuorumView, now: float) -> None:
         """Log a change of the quorum's state."""
-        was_paused, self._checked_at = now - self._checked_at >= REPORT_AFTER, now
+        was_paused = now - self._checked_at >= REPORT_AFTER
+        self._checked_at = now
         voters = self._config.voters if view.voters is None else view.voters
         self._heard_at = {
             peer: now if peer in view.heard else self._heard_at.get(peer, -math.inf)
@@ -54,7 +56,8 @@ class QuorumWatch:
         if leader == self._config.node_id or (follows and leader in view.heard):
             if self._logged is not None:
                 self._events.info("quorum.found", leader=leader)
-            self._logged, self._leader_seen_at = None, now
+            self._logged = None
+            self._leader_seen_at = now
         elif follows and was_paused:  # the leader's messages may be unread
             self._leader_seen_at = now
         elif voters and now - self._leader_seen_at >= self._patience:

@@ -248,9 +248,10 @@ class ControllerService:
             lambda *settled: self._settled(state, *settled),
             self.commit_times,
         )
-        self._state = state = _Active(
+        state = _Active(
             term, controller, self.image, pipeline, Lane(WorkClass.CONTROL, self._clock.monotonic)
         )
+        self._state = state
         unawaited: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         unawaited.add_done_callback(self._log_bug)
         self._decide_step(state, DecidedCommand("begin", controller.begin(self.image), unawaited))
@@ -258,7 +259,8 @@ class ControllerService:
         self._events.info("controller.active", term=term, offset=self.image.offset)
 
     def _resign(self) -> None:
-        state, self._state = self._state, _Standby()
+        state = self._state
+        self._state = _Standby()
         if isinstance(state, _Active):
             self._events.info("controller.resigned", term=state.term)
             for decided in state.pipeline.stop():
@@ -426,7 +428,8 @@ class ControllerService:
         due = math.inf
         while True:
             self._wake.clear()
-            due = self._wakes_at = self._tick(due)
+            due = self._tick(due)
+            self._wakes_at = due
             delay = max(self._wakes_at - self._clock.monotonic(), SHORTEST_WAIT)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(None if delay == math.inf else delay):

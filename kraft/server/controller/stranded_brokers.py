@@ -49,7 +49,8 @@ class StrandedBrokers:
 
     def heard_from(self, broker_id: int) -> None:
         """On a standby: tell the active controller that a broker has sent its heartbeat here."""
-        leader_id, now = self._service.leadership.leader_id, self._monotonic()
+        leader_id = self._service.leadership.leader_id
+        now = self._monotonic()
         if leader_id is None or leader_id not in self._links.peers:
             return
         if (
@@ -67,12 +68,14 @@ class StrandedBrokers:
             or not isinstance(broker_id, int)
         ):
             return
-        now, linked = self._monotonic(), self._linked()
-        searches = self._searches = {
+        now = self._monotonic()
+        linked = self._linked()
+        searches = {
             (standby, each): times
             for (standby, each), times in self._searches.items()
             if each not in linked and now - times[1] < FORGET_AFTER
         }
+        self._searches = searches
         if broker_id in linked or broker_id not in self._service.image.brokers:
             return
         key = link.peer_id, broker_id

@@ -92,7 +92,8 @@ class VoterManager:
         """The voters and the learners; None unless this controller is active."""
         if not self._service.active:
             return None
-        driver, marks = self._driver, self._service.image.controller_marks
+        driver = self._driver
+        marks = self._service.image.controller_marks
         status = driver.status()
         learners = tuple(
             replace(
@@ -164,7 +165,8 @@ class VoterManager:
                 )
 
     async def _unregister(self, node_id: int) -> None:
-        roster, image = self._settled_roster(), self._service.image
+        roster = self._settled_roster()
+        image = self._service.image
         require(image, Level.SELF_MANAGEMENT, "UnregisterController")
         if record := voter_rules.unregistration(roster, image.controller_marks, node_id):
             await self._mark(record)
@@ -246,13 +248,15 @@ class VoterManager:
             except KafkaError as error:
                 pause = self._note_failure(error)
             else:
-                self._failing_since, self._logged = inf, ""
+                self._failing_since = inf
+                self._logged = ""
             await asyncio.sleep(pause)
 
     def state_changed(self) -> None:
         """Follow the service's image and leadership."""
         if self._service.leadership != self._leadership:
-            self._leadership, self._elected_at = self._service.leadership, self._monotonic()
+            self._leadership = self._service.leadership
+            self._elected_at = self._monotonic()
             self._failing_since = inf
         if self._service.active and (self._driver.voters.is_dynamic or self._wants_dynamic()):
             self._has_work.set()
@@ -277,7 +281,8 @@ class VoterManager:
         return roster.is_dynamic and isinstance(self._due_repair(roster), Promote)
 
     def _due_repair(self, roster: Roster) -> VoterRepair | None:
-        marks, applicants = self._service.image.controller_marks, self._applicants()
+        marks = self._service.image.controller_marks
+        applicants = self._applicants()
         if not self._keeps_odd:
             return next(voter_rules.due_repairs(roster, marks, applicants), None)
         return voter_rules.next_odd_repair(roster, marks, applicants)

@@ -106,7 +106,8 @@ class ConsoleGateway:
             advice = "Start a broker, and a majority of the controllers. /status shows this node."
             raise ApiError(503, "unavailable", "this node knows no broker yet", advice)
         listener = self._listeners.choose(protocols)
-        brokers, certificates = self._view.broker_addresses(listener.name), self._tls.certificates()
+        brokers = self._view.broker_addresses(listener.name)
+        certificates = self._tls.certificates()
         if self._process is not None and self._process.is_serving:
             known = self._process.settings
             is_same = (known.listener, self._certificates) == (listener, certificates)

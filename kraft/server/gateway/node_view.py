@@ -63,11 +63,13 @@ class ElectionMemory:
     def _moves(self, topics: TopicsImage) -> dict[tuple[int, int], list[tuple[str, int, int]]]:
         moves = defaultdict(list)
         for name in keys_unlike(topics.by_name, self._topics.by_name):
-            was, topic = self._topics.get(name), topics.by_name[name]
+            was = self._topics.get(name)
+            topic = topics.by_name[name]
             if was is None or was.topic_id != topic.topic_id:
                 continue
             for index in replaced_numbers(was, topic):
-                old, new = was.partitions[index], topic.partitions[index]
+                old = was.partitions[index]
+                new = topic.partitions[index]
                 if old.leader != new.leader:
                     moves[old.leader, new.leader].append((topic.name, index, new.leader_epoch))
         return moves

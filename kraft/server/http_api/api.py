@@ -39,7 +39,8 @@ class HttpApi:
         self._broker = broker
         self._callers = callers
         self._budget = RequestBudget(broker.listeners.budget.http)
-        relay, writers = Relay(broker, callers), SchemaWriters()
+        relay = Relay(broker, callers)
+        writers = SchemaWriters()
         self._clients = CallerClients(broker.context, relay)
         consumers = HttpConsumers(broker.context, relay, writers.parser)
         self.services = RestServices(writers, HttpQueues(broker, self._clients), consumers, asyncio.Event())
@@ -73,7 +74,8 @@ class HttpApi:
         await Lane(WorkClass.REQUESTS, self._broker.context.clock.monotonic, RequestQueue.OTHER).next_turn()
         caller = await self._callers.admit(request, "http")
         self._check_available()  # the broker may have begun to stop meanwhile
-        context, principal = self._broker.context, caller.identity.principal
+        context = self._broker.context
+        principal = caller.identity.principal
         if path.get("cluster_id", context.cluster_id) != context.cluster_id:
             raise RestError(404, f"This is the cluster {context.cluster_id}.")
         self._budget.requests.check(principal)

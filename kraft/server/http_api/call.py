@@ -61,7 +61,8 @@ class RestCall(msgspec.Struct, frozen=True):
     async def body[T](self, kind: type[T], *, takes_quoted_numbers: bool = False) -> T:
         """Read the body. An empty body counts as `{}`."""
         self.memory.check(self.principal)
-        limit, request = self.max_bytes, self.request
+        limit = self.max_bytes
+        request = self.request
         expected = min(limit, request.content_length or limit) if request.body_exists else 0
         with self.memory.holding(self.principal, expected):
             data = await read_bounded(request, limit)

@@ -50,8 +50,10 @@ class CallerClient:
 
     async def topic(self, name: str, *, may_create: bool = False) -> CachedTopic:
         """The topic as the caller may see it. Raises one of FAILURES."""
-        cluster, backoff = self.cluster, Backoff()
-        known, current = cluster.topics.get(name), self._context.metadata.image.topics.get(name)
+        cluster = self.cluster
+        backoff = Backoff()
+        known = cluster.topics.get(name)
+        current = self._context.metadata.image.topics.get(name)
         if (
             known
             and current

@@ -94,5 +94,6 @@ def failure_of(error: BaseException) -> RestFailure:
             other = RestCode.RETRIABLE if error.code.retriable else RestCode.REFUSED_BY_KAFKA
             code = _OF_KAFKA.get(error.code, other)
         case _:
-            code, text = RestCode.RETRIABLE, f"The cluster does not answer: {failure_reason(error)}."
+            code = RestCode.RETRIABLE
+            text = f"The cluster does not answer: {failure_reason(error)}."
     return RestFailure(int(code), " ".join(text[:_LONGEST_MESSAGE].encode(errors="replace").decode().split()))

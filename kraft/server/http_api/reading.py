@@ -63,7 +63,8 @@ class ReadRecords(msgspec.Struct, frozen=True):
 
 async def read(call: RestCall) -> web.StreamResponse:
     """Serve a read."""
-    query, now = call.query(ReadQuery), asyncio.get_running_loop().time
+    query = call.query(ReadQuery)
+    now = asyncio.get_running_loop().time
     place = TopicPartition(call.path["topic"], int(call.path["partition"]))
     deadline = now() + query.timeout_ms / 1000
     async with asyncio.timeout_at(deadline + PATIENCE):
@@ -94,7 +95,8 @@ async def _fetch(
     call: RestCall, place: TopicPartition, query: ReadQuery, offset: int, deadline: float
 ) -> FetchResult:
     """Fetch until a leader serves the fetch."""
-    cluster, backoff = call.client.cluster, Backoff()
+    cluster = call.client.cluster
+    backoff = Backoff()
     leader: Leader | None = None
     with call.client.own_connections() as purpose:
         while True:
@@ -127,7 +129,8 @@ def _served(response: FetchResponse, place: TopicPartition, offset: int) -> Fetc
         raise busy("The caller is over its quota", math.ceil(response.throttle_ms / 1000))
     if response.throttle_ms or not response.results:
         return None
-    code, name = ErrorCode.of(response.results[0].error_code), f"{place.topic}-{place.partition}"
+    code = ErrorCode.of(response.results[0].error_code)
+    name = f"{place.topic}-{place.partition}"
     if code is ErrorCode.OFFSET_OUT_OF_RANGE:
         reason = f"{name} has no offset {offset}. Begin again at earliest or latest."
         raise RestError(RestCode.OFFSET_OUT_OF_RANGE, reason)

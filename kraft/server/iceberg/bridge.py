@@ -60,8 +60,10 @@ class _Side(asyncio.BufferedProtocol):
 
 async def bridge(end: socket.socket, connect: Connect) -> None:
     """Connect one end of a socket pair to a broker. If the broker cannot be reached, the socket closes."""
-    of_writer, of_broker = _Side(), _Side()
-    of_writer.other, of_broker.other = of_broker, of_writer
+    of_writer = _Side()
+    of_broker = _Side()
+    of_writer.other = of_broker
+    of_broker.other = of_writer
 
     def connect_broker() -> None:
         try:

@@ -93,7 +93,8 @@ class RestCatalog:
         else:
             caller = await self._callers.admit(request, "http")
             login = self._tokens.login_of(caller.identity)
-        principal, budget = caller.identity.principal, self._budget
+        principal = caller.identity.principal
+        budget = self._budget
         budget.requests.check(principal)
         budget.memory.check(principal)
         with (
@@ -237,7 +238,8 @@ class RestCatalog:
     async def _file(
         self, request: web.Request, caller: HttpCaller, folder: str, name: str
     ) -> web.StreamResponse:
-        image, parsed = self._broker.metadata.image, TableFileName.parse(name)
+        image = self._broker.metadata.image
+        parsed = TableFileName.parse(name)
         named = image.iceberg_tables.get(folder)
         topic = image.topics.by_id.get(named.topic_id) if named and not named.is_dropped else None
         if topic is None or parsed is None:

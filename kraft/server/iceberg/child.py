@@ -63,7 +63,9 @@ class WriterProcess:
         async for message in self.link.received(messages.ToWriter):
             match message:
                 case messages.UseBucket():
-                    self.bucket_url, self._store_settings, self._stores = message.url, message.settings, {}
+                    self.bucket_url = message.url
+                    self._store_settings = message.settings
+                    self._stores = {}
                     for rounds, _ in self._tables.values():
                         rounds.wake()
                 case messages.Assign() if message.record.folder in self._tables:
@@ -89,7 +91,8 @@ class WriterProcess:
     async def ask(self, question: messages.Question) -> None:
         """See `Host`."""
         ticket = next(self._tickets)
-        waiting = self._answers[ticket] = asyncio.get_running_loop().create_future()
+        waiting = asyncio.get_running_loop().create_future()
+        self._answers[ticket] = waiting
         self.link.send(messages.Request(ticket, question))
         answer: messages.Answer = await waiting
         if answer.error is not None:
@@ -112,7 +115,8 @@ class WriterProcess:
 async def _serve(settings: messages.ChildSettings, control: socket.socket) -> None:
     if (first := children.receive_socket(control)) is None:
         return
-    process, loop = WriterProcess(settings, await MessageLink.over(first)), asyncio.get_running_loop()
+    process = WriterProcess(settings, await MessageLink.over(first))
+    loop = asyncio.get_running_loop()
 
     def receive_sockets() -> None:
         while (end := children.receive_socket(control)) is not None:

@@ -27,14 +27,16 @@ async def send_file(request: web.Request, name: TableFileName, read: Read) -> we
     try:
         start, end, _ = request.http_range.indices(name.size)
     except ValueError:
-        start = end = 0
+        start = 0
+        end = 0
     if start >= end:
         raise HttpRefusalError(
             416, "The range is not in the file.", {"Content-Range": f"bytes */{name.size}"}
         )
     headers = {"Accept-Ranges": "bytes", "ETag": f'"{name.token}"', "Last-Modified": _NEVER_CHANGED}
     response = web.StreamResponse(headers=headers)
-    response.content_type, response.content_length = "application/octet-stream", end - start
+    response.content_type = "application/octet-stream"
+    response.content_length = end - start
     if "Range" in request.headers:
         response.set_status(206)
         response.headers["Content-Range"] = f"bytes {start}-{end - 1}/{name.size}"

@@ -116,7 +116,8 @@ class MessageLink:
     @classmethod
     async def over(cls, end: socket.socket) -> Self:
         """Take over a socket."""
-        reader, transports = asyncio.StreamReader(_LONGEST_LINE), list[Any]()
+        reader = asyncio.StreamReader(_LONGEST_LINE)
+        transports = list[Any]()
 
         class Reading(asyncio.StreamReaderProtocol):
             def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -57,7 +57,8 @@ class Supervisor:
     async def run(self) -> None:
         """Work until cancelled."""
         await self._broker.reached(Stage.SERVING)
-        backoff, follows_crash = Backoff(FIRST_PAUSE, LONGEST_PAUSE), False
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        follows_crash = False
         now = self._service.base.clock.monotonic
         while True:
             while not self._own_tables():
@@ -79,7 +80,8 @@ class Supervisor:
                 await asyncio.sleep(backoff.next())
 
     def _own_tables(self) -> dict[str, Assign]:
-        tables, own_id = self._service.tables, self._broker.context.node_id
+        tables = self._service.tables
+        own_id = self._broker.context.node_id
         return {
             table.record.folder: Assign(
                 table.topic.name, tables.settings(table.topic), table.record, table.is_enabled
@@ -132,7 +134,8 @@ class Supervisor:
                 session.assign(self._bucket(), tables)
                 await self._broker.metadata.changed()
 
-        assigning, serving = tasks = asyncio.create_task(assign()), asyncio.create_task(session.serve())
+        tasks = asyncio.create_task(assign()), asyncio.create_task(session.serve())
+        assigning, serving = tasks
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             (assigning if assigning.done() else serving).result()
@@ -175,7 +178,8 @@ class _Session:
         for folder, table in tables.items():
             if table != self._tables.get(folder):
                 self._link.send(table)
-        self._bucket, self._tables = bucket, tables
+        self._bucket = bucket
+        self._tables = tables
 
     async def flush(self, folder: str, ticket: int) -> bool:
         """See `kraft.server.broker.iceberg.service.Flush`."""

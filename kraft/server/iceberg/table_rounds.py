@@ -118,7 +118,8 @@ class TableRounds:
         """The pointer on which `_writer` builds."""
         self._writer: TableWriter | None = None
         self._url = ""
-        self._flush_number = self._checked_flush = 0
+        self._flush_number = 0
+        self._checked_flush = 0
         self._is_due = asyncio.Event()
         self._wall_ms = SystemClock().wall_ms
         decoder = RowDecoder(
@@ -143,11 +144,13 @@ class TableRounds:
 
     async def run(self) -> None:
         """Work until cancelled."""
-        backoff, now = Backoff(FIRST_PAUSE, LONGEST_PAUSE), asyncio.get_running_loop().time
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        now = asyncio.get_running_loop().time
         while True:
             async with self._host.turns:
                 self._is_due.clear()
-                began, flushed = now(), self._flush_number
+                began = now()
+                flushed = self._flush_number
                 has_more, problem = await self._guarded_round()
             self._host.link.send(messages.Report(self._record.folder, flushed, problem))
             if problem is not None:
@@ -184,7 +187,9 @@ class TableRounds:
         return has_more, f"{self._assigned.topic}-{offline[0]} has no leader" if offline else None
 
     async def _round(self) -> bool:
-        settings, began_ms, flush_number = self._assigned.settings, self._wall_ms(), self._flush_number
+        settings = self._assigned.settings
+        began_ms = self._wall_ms()
+        flush_number = self._flush_number
         await self._host.ask(messages.CheckStore())
         if self._writer is None or self._url != self._host.bucket_url:
             self._writer = await self._open()
@@ -203,8 +208,10 @@ class TableRounds:
 
     async def _open(self) -> TableWriter:
         """Load the version that the metadata name. A version in another bucket or folder is copied first."""
-        self._writer, self._url = None, self._host.bucket_url
-        record = self._record = self._assigned.record
+        self._writer = None
+        self._url = self._host.bucket_url
+        record = self._assigned.record
+        self._record = record
         folder, name = record.version
         files = _FolderFiles(self._host, self._url, record.folder)
         origin = _FolderFiles(self._host, record.url, folder)
@@ -241,7 +248,8 @@ class TableRounds:
 
 
 def _pointer_to(table: Table, before: IcebergTableRecord, now_ms: int) -> IcebergTableRecord:
-    progress, totals = table.progress, table.snapshots[-1]["summary"]
+    progress = table.progress
+    totals = table.snapshots[-1]["summary"]
     gaps = tuple(IcebergGap(gap.partition, gap.start, gap.end) for gap in progress.gaps)
     partitions = range(1 + max(progress.positions, default=-1))
     return replace(

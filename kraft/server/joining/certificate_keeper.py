@@ -60,7 +60,9 @@ class CertificateKeeper:
         self._files = SecureFiles(config.metadata_dir)
         self._progress = RolloverProgress()
         self._obstacle = "is starting."
-        self._changed_at = self._served_at = self._free_at = clock.monotonic()
+        self._changed_at = clock.monotonic()
+        self._served_at = self._changed_at
+        self._free_at = self._changed_at
         self._level: set[Address] = set()
         """The members that are known to have this node's version."""
         self._ahead: Address | None = None
@@ -116,7 +118,8 @@ class CertificateKeeper:
     def _members_to_ask(self, own: Standing) -> list[Address]:
         if self._members.is_served:
             self._served_at = self._clock.monotonic()
-        ahead, self._ahead = self._ahead, None
+        ahead = self._ahead
+        self._ahead = None
         asked = set() if ahead is None else {ahead}
         if own.is_due or self._clock.monotonic() - self._served_at >= STALL_TIMEOUT:
             asked.update(self._members.others())
@@ -135,7 +138,9 @@ class CertificateKeeper:
 
     async def _keep_files(self) -> None:
         """Renew the certificate, and note the version and the obstacle that the files give."""
-        progress, failure, obstacle = self._progress, None, ""
+        progress = self._progress
+        failure = None
+        obstacle = ""
         try:
             progress, obstacle = await asyncio.to_thread(_read_progress, self._files.folder(self._now()))
             if await asyncio.to_thread(self._files.renew, self._config, self._now()):
@@ -153,8 +158,10 @@ class CertificateKeeper:
             self._note_progress(progress)
 
     def _note_progress(self, progress: RolloverProgress) -> None:
-        self._progress, self._level = progress, set()
-        self._changed_at = self._free_at = self._clock.monotonic()
+        self._progress = progress
+        self._level = set()
+        self._changed_at = self._clock.monotonic()
+        self._free_at = self._changed_at
         due = datetime.fromtimestamp(progress.due, UTC).isoformat() if progress.next_step else "-"
         self._events.info(
             "rollover.step", steps=progress.version.steps, next=progress.next_step or "none", due=due
@@ -175,7 +182,8 @@ class CertificateKeeper:
 
     def _is_new(self, subject: str, problem: str | None) -> bool:
         """Note the present problem of a subject. Returns whether the problem is to be logged."""
-        before, self._logged[subject] = self._logged.get(subject), problem
+        before = self._logged.get(subject)
+        self._logged[subject] = problem
         return problem is not None and problem != before
 
 
@@ -194,7 +202,8 @@ def _export(folder: CertificateFolder) -> Authority:
 
 
 def _adopt(folder: CertificateFolder, offered: Collection[Authority]) -> None:
-    shared, latest = SharedAuthority(folder), max(offered, key=lambda each: each.progress.version)
+    shared = SharedAuthority(folder)
+    latest = max(offered, key=lambda each: each.progress.version)
     if latest.progress.version > shared.progress().version:  # a command may have come in between
         folder.keep_old_key(unless=latest.key)
         shared.adopt(latest)

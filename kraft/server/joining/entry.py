@@ -74,7 +74,8 @@ def enter(start: Start, check: Callable[[NodeConfig], object] | None = None) -> 
     `check` may refuse a first start, before anything is stored. Raises ConfigError, JoinError, FormatError.
     """
     _check_flags(start.flags)
-    stored, declared = read_membership(start.directory), read_declaration(start)
+    stored = read_membership(start.directory)
+    declared = read_declaration(start)
     if not (start.flags.init or start.has_token or declared.secret or stored_config(start)):
         _check_secure_keys(start, declared, is_secure=False)
         return None
@@ -176,7 +177,8 @@ def _check_flags(flags: StartFlags) -> None:
 
 def _awaited_host(start: Start, stored: MembershipFile) -> str:
     """The host of a member without `--host`. Waits while the machine has no network, as before DHCP."""
-    events, host = Events("join"), present_host(stored.host, stored.others)
+    events = Events("join")
+    host = present_host(stored.host, stored.others)
     if not stored.has_served:  # the first start goes on
         return host or stored.host
     if IMAGE_ROOT in start.machine.environment and not stored.others:
@@ -226,7 +228,8 @@ def _readable_token(start: Start, declared: Declaration) -> JoinToken | None:
 
 
 def _other_cluster(directory: str, cluster_id: str, token: JoinToken) -> JoinError:
-    source, own_token = JOIN_SECRET if token.is_declared else "the join token", Path(directory, TOKEN_FILE)
+    source = JOIN_SECRET if token.is_declared else "the join token"
+    own_token = Path(directory, TOKEN_FILE)
     former = f"use the token in {own_token}" if own_token.exists() else "use that cluster's token"
     return JoinError(
         f"{directory}: belongs to cluster {cluster_id}, and {source} is for cluster {token.cluster_id}. "
@@ -240,7 +243,8 @@ def _restart(
     start: Start, declared: Declaration, token: JoinToken | None, stored: MembershipFile, own_host: str
 ) -> MembershipFile:
     """A member needs no token. A token that can be read must fit the data, and adds its addresses."""
-    flags, directory = start.flags, start.directory
+    flags = start.flags
+    directory = start.directory
     if flags.init and not stored.is_founder and not (start.has_token or declared.secret):
         raise JoinError(
             f"{directory}: has joined cluster {stored.cluster_id} as node {stored.node_id}, "

@@ -57,7 +57,8 @@ class _Caller(asyncio.Protocol):
 
 async def check_nobody_calls(listener: Address) -> None:
     """Listen for a moment. Raises JoinError if a node calls."""
-    calls, loop = _Calls(), asyncio.get_running_loop()
+    calls = _Calls()
+    loop = asyncio.get_running_loop()
     async with contextlib.AsyncExitStack() as stack:
         try:
             for bound in await bind_host(*listener):

@@ -110,7 +110,8 @@ class MembershipKeeper:
     async def run(self, ready: Callable[[NodeAddresses], None]) -> None:
         """Write the files after `admit_nodes`, and call `ready`. Then keep them until cancelled."""
         addresses = await shielded(self._caught_up)
-        metadata, is_first = self._broker.metadata, not self._stored.has_served
+        metadata = self._broker.metadata
+        is_first = not self._stored.has_served
         if is_first and self._stored.is_founder and self._secrets.admin_password:
             await self._provide_admin()
         written = await self._write_current()
@@ -237,7 +238,8 @@ class MembershipKeeper:
 
     async def _provide_admin(self) -> None:
         """Create `admin` in a metadata log that began without that user. An existing `admin` stays."""
-        metadata, password = self._broker.metadata, self._secrets.admin_password.encode()
+        metadata = self._broker.metadata
+        password = self._secrets.admin_password.encode()
         for name in MECHANISMS:
             key = ScramKey(ADMIN, ScramMechanism.of(name))
             while key not in metadata.image.scram_credentials:

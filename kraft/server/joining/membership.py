@@ -92,7 +92,8 @@ def write_membership(directory: str, membership: MembershipFile) -> None:
 def keep_membership_copy(directory: str) -> None:
     """As `logstore.identity_files.keep_copy`, with files that only their owner may read. Raises OSError."""
     path = Path(directory, MEMBERSHIP_FILE)
-    text, copy = _read(path), _read_copy(path)
+    text = _read(path)
+    copy = _read_copy(path)
     if (intact := intact_text(text, copy, _parse)) != text:
         replace_file(path, intact)
         Events("node").warning("identity.repaired", file=str(path))

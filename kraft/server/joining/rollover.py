@@ -21,7 +21,8 @@ def obstacle_to_step(own: Standing, others: Mapping[Address, Standing], voters: 
             return f"the node at {address} {other.obstacle}"
         if other.version != own.version:
             return f"the node at {address} has not completed the last step. See its log."
-    agreeing, needed = sum(each.is_due for each in (own, *others.values())), voters // 2 + 1
+    agreeing = sum(each.is_due for each in (own, *others.values()))
+    needed = voters // 2 + 1
     if agreeing < needed:
         return (
             f"{needed} nodes must agree that the step is due, and {agreeing} do. "

@@ -163,7 +163,8 @@ class SecureFiles:
 
     def renew(self, config: NodeConfig, now: datetime | None = None) -> bool:
         """Issue the node's certificate, unless the present one serves. Returns whether there is a new one."""
-        hosts, now = _hosts(config), now or datetime.now(UTC)
+        hosts = _hosts(config)
+        now = now or datetime.now(UTC)
         folder = self.folder(now)
         try:
             if not self._is_due(folder, hosts):

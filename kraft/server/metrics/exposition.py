@@ -97,7 +97,8 @@ class Exposition:
 
     async def finish(self) -> list[bytes]:
         """The text, in pieces of about PIECE bytes."""
-        pieces, piece = [], bytearray()
+        pieces = []
+        piece = bytearray()
         for name in tuple(self._families):
             family = self._families.pop(name)
             piece += generate_latest(family)

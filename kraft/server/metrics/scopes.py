@@ -33,10 +33,12 @@ class MetricsScope:
         async with self._rendering:
             if self._cached is not None:
                 return self._cached
-            began, out = time.thread_time(), Exposition(self._names)
+            began = time.thread_time()
+            out = Exposition(self._names)
             for collect in self.collectors:
                 await collect(out)
-            pieces, self.dropped = await out.finish(), out.dropped
+            pieces = await out.finish()
+            self.dropped = out.dropped
             if self._longest_cache:
                 self._cached = pieces
                 seconds = min(self._longest_cache, CACHE_FACTOR * (time.thread_time() - began))

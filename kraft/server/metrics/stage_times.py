@@ -27,7 +27,9 @@ class StageTimes:
 
     def begin_window(self) -> None:
         """Forget the previous window, and begin a new sample."""
-        self._previous, self._current, self.stride = self._current, [], 1
+        self._previous = self._current
+        self._current = []
+        self.stride = 1
 
     def quantiles(self) -> dict[str, list[float]]:
         """Each quantile of each stage in milliseconds, over both windows; empty without events."""

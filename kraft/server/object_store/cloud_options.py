@@ -52,7 +52,8 @@ class CloudOptions(NamedTuple):
 def cloud_options(scheme: str, settings: Mapping[str, str], environment: Mapping[str, str]) -> CloudOptions:
     """Raises ValueError."""
     names = _NAMES[scheme]
-    store, client = {}, {"connect_timeout": "5s", "timeout": "60s"}
+    store = {}
+    client = {"connect_timeout": "5s", "timeout": "60s"}
     for name, value in parse_options(settings.get(STORE_OPTIONS, "")).items():
         if name.startswith(_CLIENT_OPTIONS):
             client[name] = value

@@ -31,7 +31,8 @@ def start_threads() -> int:
 
 def _wait_until_idle() -> None:
     """A thread takes the GIL to end a request. During the interpreter's exit that would abort the process."""
-    deadline, idle = time.monotonic() + EXIT_WAIT, 0
+    deadline = time.monotonic() + EXIT_WAIT
+    idle = 0
     while idle < IDLE_LOOKS and time.monotonic() < deadline:
         time.sleep(0.002)
         idle = 0 if _is_any_busy() else idle + 1

@@ -39,7 +39,8 @@ class CopyProgress:
         self.listed = {name: size async for name, size in target.list(DATA)}
         unchanged = {name: size for name, size in self.sizes.items() if self.listed.get(name) == size}
         if len(unchanged) < len(self.sizes):
-            self.sizes, self.pages = unchanged, set()
+            self.sizes = unchanged
+            self.pages = set()
 
 
 class ObjectCopy:

@@ -41,7 +41,8 @@ class DigestChoice:
 
     def __init__(self, digests: Sequence[Digest]) -> None:
         self._digests = digests
-        self._chosen, self._is_verified = digests[-1], False
+        self._chosen = digests[-1]
+        self._is_verified = False
         self._next_trial = -math.inf if any(each.put_wrong for each in digests) else math.inf
 
     async def send(self, name: str, data: Buffer) -> Receipt:

@@ -91,7 +91,8 @@ class DirectoryStore:
         return f"{self._root}/{name}"
 
     def _put(self, path: str, data: Buffer) -> None:
-        folder, unfinished = os.path.dirname(path), f"{self._root}/{_UNFINISHED}"
+        folder = os.path.dirname(path)
+        unfinished = f"{self._root}/{_UNFINISHED}"
         self._make(unfinished)
         descriptor, draft = tempfile.mkstemp(dir=unfinished)
         try:

@@ -154,5 +154,6 @@ def _topics(catalog: Catalog) -> list[PointTopic]:
 def _topic(topic: CatalogTopic, table_size: int) -> PointTopic:
     logs = topic.partitions
     records = sum(log.end_offset - log.start_offset for log in logs)
-    size, is_left_out = sum(log.size for log in logs), topic.left_out_ends is not None
+    size = sum(log.size for log in logs)
+    is_left_out = topic.left_out_ends is not None
     return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out, table_size)

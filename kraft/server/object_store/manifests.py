@@ -34,9 +34,11 @@ def _entries_of_file(file: _Reader) -> Iterator[tuple[str, int | None]]:
     if file.fixed(len(_MAGIC)) != _MAGIC:
         raise ValueError("it is not an Avro file")
     header = {file.sized(): file.sized() for _ in file.items()}
-    schema, sync = msgspec.json.decode(header[b"avro.schema"]), file.fixed(_SYNC_BYTES)
+    schema = msgspec.json.decode(header[b"avro.schema"])
+    sync = file.fixed(_SYNC_BYTES)
     while not file.is_at_end:
-        count, block = file.number(), _Reader(zlib.decompress(file.sized(), -zlib.MAX_WBITS))
+        count = file.number()
+        block = _Reader(zlib.decompress(file.sized(), -zlib.MAX_WBITS))
         # A manifest's block usually has one entry, whose long statistics are then never parsed.
         entries = list(islice(_entries_of_block(block, schema, count), count))
         if len(entries) != count or file.fixed(_SYNC_BYTES) != sync:

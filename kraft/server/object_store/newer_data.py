@@ -39,7 +39,8 @@ async def find_newer_data(
     # A listing does not show which attempt at the newest number was committed.
     wanted = [name for name in reversed(later) if name.number == later[-1].number]
     records_by_topic: dict[bytes, int] = {}
-    read_count, is_lower_bound = 0, False
+    read_count = 0
+    is_lower_bound = False
     while read_count < min(len(wanted), MAX_READ_CATALOGS):
         name = wanted[read_count]
         read_count += 1

@@ -137,7 +137,8 @@ class RepackStep:
         partitions = {topic_id: list(topic.partitions) for topic_id, topic in topics.items()}
         waiting = [key for key in work.offsets if key[1] < len(partitions.get(key[0], ()))]
         while waiting and self._has_budget:
-            keys, waiting = waiting[:COPIES_AT_ONCE], waiting[COPIES_AT_ONCE:]
+            keys = waiting[:COPIES_AT_ONCE]
+            waiting = waiting[COPIES_AT_ONCE:]
             logs = await _all(self._log(key, partitions[key[0]][key[1]], work.offsets[key]) for key in keys)
             for (topic_id, index), log in zip(keys, logs, strict=True):
                 partitions[topic_id][index] = log
@@ -217,7 +218,8 @@ class RepackStep:
             aborted = b"" if span.aborted is None else await self._read(span.aborted)
             if start is not None:
                 rest = await asyncio.to_thread(remainder, span, batches, aborted, start)
-                batches, aborted = rest.batches, rest.aborted
+                batches = rest.batches
+                aborted = rest.aborted
                 span = replace(
                     span,
                     base_offset=rest.base_offset,

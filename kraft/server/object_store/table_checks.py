@@ -82,7 +82,8 @@ class TableVerification:
         if cursor.topic - self.first_place >= len(self._tables):
             return VerifiedStep(None)
         topic, table = self._tables[cursor.topic - self.first_place]
-        following, subject = self.cursor_from(cursor.topic + 1, topics), f"the Iceberg table {topic}"
+        following = self.cursor_from(cursor.topic + 1, topics)
+        subject = f"the Iceberg table {topic}"
         if not allows(self._image, Level.RESTORABLE_TABLES):
             reason = f"a restore point keeps tables from cluster.version {Level.RESTORABLE_TABLES.value} on"
             return VerifiedStep(following, warnings=(f"{subject} was not verified: {reason}",))
@@ -97,8 +98,11 @@ class TableVerification:
             files = self._files.get(topic) or sorted(await versions.current_files(table.version.metadata))
         except BAD_OBJECT as error:
             return VerifiedStep(following, damages=(damage(table.version.metadata, error),))
-        self._files, now = {topic: files}, asyncio.get_running_loop().time
-        deadline, size, damages = now() + verification.STEP_SECONDS, 0, []
+        self._files = {topic: files}
+        now = asyncio.get_running_loop().time
+        deadline = now() + verification.STEP_SECONDS
+        size = 0
+        damages = []
         for checked, name in enumerate(files[cursor.offset :], cursor.offset + 1):
             try:
                 size += await _read_through(versions.folder, name)

@@ -48,13 +48,15 @@ class TableFolder:
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> bytes:
         """A verified range of a file. The range ends with the file at the latest."""
-        parsed, object_name = TableFileName.parse(name), self.object_name(name)
+        parsed = TableFileName.parse(name)
+        object_name = self.object_name(name)
         if parsed is None:
             raise MissingObjectError("the table has no file of this name")
         end = parsed.size if size is None else min(parsed.size, position + size)
         if not 0 <= position < end:
             return b""
-        first_block, end_block = position // BLOCK_BYTES, (end - 1) // BLOCK_BYTES + 1
+        first_block = position // BLOCK_BYTES
+        end_block = (end - 1) // BLOCK_BYTES + 1
         start = first_block * BLOCK_BYTES
         length = min(parsed.size, end_block * BLOCK_BYTES) - start
         data = await self._store.get(object_name, start, length)

@@ -75,7 +75,9 @@ async def verify_step(
 ) -> VerifiedStep:
     """Check the pieces from `cursor` on, until the step's time or its number of pieces is used up."""
     now = asyncio.get_running_loop().time
-    deadline, count, size = now() + STEP_SECONDS, 0, 0
+    deadline = now() + STEP_SECONDS
+    count = 0
+    size = 0
     damages: list[Damage] = []
     async with aclosing(_pieces_of_catalog(catalog, read, cursor, topics)) as pieces:
         upcoming = await anext(pieces, None)
@@ -113,7 +115,8 @@ async def _pieces_of_catalog(
 
 
 async def _damages_of(catalog: Catalog, read: ReadExtent, placed: _PlacedPiece) -> list[Damage]:
-    topic, partition = catalog.topics[placed.topic_id].name, placed.cursor.partition
+    topic = catalog.topics[placed.topic_id].name
+    partition = placed.cursor.partition
     faults = await check_piece(placed.piece, read, str(catalog.name))
     return [Damage(topic, placed.topic_id.hex(), partition, *fault) for fault in faults]
 
@@ -123,7 +126,8 @@ async def pieces_of_log(log: RemoteLog, read: ReadExtent, offset: int = 0) -> As
     reached = max(offset, log.start_offset)
     waiting = _ending_after(log.spans, reached)
     while waiting:
-        span, page_fault = waiting.pop(), ""
+        span = waiting.pop()
+        page_fault = ""
         if span.height:
             try:
                 waiting += _ending_after(await finish_reading(read, children(span)), reached)
@@ -142,7 +146,9 @@ def _ending_after(spans: Sequence[Span], offset: int) -> list[Span]:
 
 async def check_piece(piece: Piece, read: ReadExtent, catalog_name: str) -> list[Fault]:
     """Download a piece, and return a fault for each bad object. A gap before the piece is the catalog's."""
-    log, reached, start = piece.log, piece.reached, piece.start_offset
+    log = piece.log
+    reached = piece.reached
+    start = piece.start_offset
     faults: dict[str, Fault] = {}
     # The first segment may begin before the log.
     has_log_start = start <= reached and reached == log.start_offset

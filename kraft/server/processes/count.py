@@ -47,7 +47,8 @@ def process_count(start: Start, wanted: str) -> int:
 
 def usable_processes(root: str = "") -> int:
     """A process for each core, as far as the container's limits of CPU and memory allow."""
-    cores, memory = cpu_limit(root), memory_limit(root)
+    cores = cpu_limit(root)
+    memory = memory_limit(root)
     by_cores = MAX_PROCESSES if cores is None else math.ceil(cores)
     by_memory = MAX_PROCESSES if memory is None else memory // _LEAST_MEMORY
     return max(1, min(allowed_cores(), by_cores, by_memory))

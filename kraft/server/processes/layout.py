@@ -44,7 +44,8 @@ def further_configs(node: NodeConfig, controller: Address) -> list[NodeConfig]:
 
 
 def _config_of(node: NodeConfig, number: int, controller: Address) -> NodeConfig:
-    cluster, broker_id = node.cluster, node.node_id + (number - 1) * ID_STEP
+    cluster = node.cluster
+    broker_id = node.node_id + (number - 1) * ID_STEP
     if node.is_controller and len(cluster.voters) <= 1:
         servers = tuple(dict.fromkeys((controller, *cluster.bootstrap_servers)))
         cluster = replace(cluster, voters=(), bootstrap_servers=servers)

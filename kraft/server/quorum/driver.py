@@ -90,7 +90,8 @@ class QuorumDriver:
     ) -> None:
         self._config = config
         self._owner = events
-        listener = self._listener = events.listener
+        listener = events.listener
+        self._listener = listener
         self._links = links
         self._disk = disk
         self._clock = clock
@@ -121,9 +122,13 @@ class QuorumDriver:
         self._now = clock()
 
     def _assemble(self) -> None:
-        config, journal, identity, links = self._config, self._journal, self.identity, self._links
+        config = self._config
+        journal = self._journal
+        identity = self.identity
+        links = self._links
         own = Voter(config.node_id, identity.directory_id, config.host, config.port)
-        members = self._members = Members(config, own, identity.voters)
+        members = Members(config, own, identity.voters)
+        self._members = members
         snapshots = self._compaction.outgoing
         send = stamped_sender(
             links, identity, members, lambda: own_commitment(journal, self._raft.commit_index, members)
@@ -136,7 +141,10 @@ class QuorumDriver:
             ambient.leave()
         elections = Elections(config, raft, journal, transport, links, self._rng, members)
         reception = Reception(config, raft, journal, transport, elections, self._compaction, self.counters)
-        self._transport, self._raft, self._elections, self._reception = transport, raft, elections, reception
+        self._transport = transport
+        self._raft = raft
+        self._elections = elections
+        self._reception = reception
         self._heartbeats = QuorumHeartbeats(
             config, raft, journal, transport, elections, reception, self._clock()
         )
@@ -350,7 +358,8 @@ class QuorumDriver:
         envelope = PLAIN
         if isinstance(message, dict) and STAMP in message:  # earlier releases send no stamp
             message = dict(message)
-            stamp, introduction = message.pop(STAMP), message.pop(SENDER, None)
+            stamp = message.pop(STAMP)
+            introduction = message.pop(SENDER, None)
             if not self._admits(peer, stamp, introduction, message):
                 self.counters.refused_messages += 1
                 return
@@ -370,7 +379,8 @@ class QuorumDriver:
 
     def _admits(self, peer: int, stamp: Any, introduction: object, message: RaftMessage) -> bool:
         """Whether the sender's log fits the local log. Takes the commitment out of the message."""
-        identity, theirs = self.identity, parse_commitment(message.pop(COMMITMENT, None))
+        identity = self.identity
+        theirs = parse_commitment(message.pop(COMMITMENT, None))
         if not identity.admits(peer, stamp, message.get("type")):
             return False
         if theirs is not None and identity.is_of_own_history(stamp, introduction) and not self._stopped:
@@ -413,7 +423,8 @@ class QuorumDriver:
 
     def status(self) -> QuorumStatus:
         """This node's view of the quorum."""
-        raft, own = self._raft, self._config.node_id
+        raft = self._raft
+        own = self._config.node_id
         now = self._clock()
         itself = VoterStatus.of(self.own, self._journal.last_index + 1, now, now, is_live=True)
         voters, learners = ([itself], []) if self.is_voter else ([], [itself])
@@ -462,7 +473,8 @@ class QuorumDriver:
             self._notices.popleft()()
 
     def _received(self, peer: int, message: RaftMessage, envelope: SenderClaims) -> None:
-        members, now = self._members, self._now
+        members = self._members
+        now = self._now
         is_blank = self._journal.last_index == 1 and not self._compaction.installs
         try:
             parsed = parse(message)
@@ -505,7 +517,8 @@ class QuorumDriver:
         return now - self._write_began >= self._config.disk_stall_timeout
 
     def _advance(self, now: float) -> None:
-        raft, members = self._raft, self._members
+        raft = self._raft
+        members = self._members
         if self.identity.voters is not members.voters or now >= members.next_expiry:
             members.expire(now)
             self._peers.regroup()
@@ -532,7 +545,8 @@ class QuorumDriver:
 
     def _tick(self) -> None:
         raft = self._raft
-        committed, term = raft.commit_index, raft.term
+        committed = raft.commit_index
+        term = raft.term
         raft.tick()
         if raft.term != term:
             self.counters.elections += 1
@@ -585,12 +599,14 @@ class QuorumDriver:
 
     def _note_leadership(self) -> None:
         raft = self._raft
-        term, is_leader = raft.term, raft.is_leader
+        term = raft.term
+        is_leader = raft.is_leader
         leading = term if is_leader else None
         if leading != self._leading:
             self._notices.extend(resolved.notify for resolved in self._proposals.abandon())
             self._reception.forget_acknowledgements()
-            self._leading, self._changes.leads_since = leading, self._now
+            self._leading = leading
+            self._changes.leads_since = self._now
         leader = None if is_leader and not raft.has_applied_own_no_op else raft.leader_id
         known = self._leadership
         if known.term != term or known.leader_id != leader:

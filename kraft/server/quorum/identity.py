@@ -75,7 +75,8 @@ class QuorumListener(MetadataLogListener, Protocol):
 
 def check_voters(config: QuorumConfig, store: QuorumStore) -> None:
     """Raise VotersChangedError if the stored state was written among other voters."""
-    voted_for, stored = store.vote.voted_for, store.identity
+    voted_for = store.vote.voted_for
+    stored = store.identity
     if stored is not None and stored.voters:
         if guard.are_same_voters(stored.voters, config.voters):
             return
@@ -156,7 +157,8 @@ class IdentityKeeper:
 
     def join(self, generation: int) -> None:
         """Make an empty log part of a dynamic quorum. The configured voters never count after that."""
-        self.fixed_voters, self._fixed = [], VoterSet()
+        self.fixed_voters = []
+        self._fixed = VoterSet()
         self._store_seat(replace(self._seat, generation=generation))
 
     def remember_seat(self, *, is_only_voter: bool) -> None:
@@ -210,7 +212,8 @@ class IdentityKeeper:
 
     def admits(self, peer: int, stamp: object, kind: object) -> bool:
         """Whether a message of type `kind` with this stamp may be handled."""
-        own, fixed = self._committed_origin(), self.fixed_voters
+        own = self._committed_origin()
+        fixed = self.fixed_voters
         if own is not None and stamp in ([fixed, own, True], [None, own, True]):
             return True
         match stamp:

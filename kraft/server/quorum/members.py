@@ -41,7 +41,9 @@ class Members:
         self.asks_for_directories = False
         """Whether this node introduces itself to its static voters, so that they do the same."""
         self.voters = voters
-        self.is_fixed = self.is_voter = self.is_alone = False
+        self.is_fixed = False
+        self.is_voter = False
+        self.is_alone = False
         self.other_voters: tuple[int, ...] = ()
         """The node ids of all voters but this node."""
         self.counted: tuple[int, ...] = ()
@@ -55,7 +57,8 @@ class Members:
 
     def update(self) -> None:
         """Recompute the derived attributes."""
-        voters, own = self.voters, self.own
+        voters = self.voters
+        own = self.own
         heard = {peer: contact.member for peer, contact in sorted(self.contacts.items())}
         self.is_fixed = bool(voters.voters) and not voters.is_dynamic
         self.is_voter = guard.is_voter(voters, own)
@@ -110,7 +113,8 @@ class Members:
 
         An urgent sender, such as an unknown leader, evicts the learner that has been silent for longest.
         """
-        peer, guests = member.node_id, self._guests()
+        peer = member.node_id
+        guests = self._guests()
         if peer not in (*self.contacts, *self.other_voters) and len(guests) >= self._config.max_learners:
             if not is_urgent:
                 return False

@@ -99,7 +99,8 @@ def recover(storage: Storage, directory: str, plan: RecoveryPlan, now_ms: int) -
 
     The generation is the time, so that the later of two separate recoveries prevails.
     """
-    findings, survivor = plan.findings, plan.survivor
+    findings = plan.findings
+    survivor = plan.survivor
     identity = findings.identity or QuorumIdentity((), None)
     known = identity.seat or Seat(survivor.directory_id)
     generation = max(now_ms, known.generation + 1, known.superseded_by + 1)

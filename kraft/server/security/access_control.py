@@ -23,7 +23,8 @@ class AccessControl:
         image: Callable[[], MetadataImage],
         now: Callable[[], float],
     ) -> None:
-        categories, lines = setting("audit.log.categories"), setting("audit.log.max.lines.per.minute")
+        categories = setting("audit.log.categories")
+        lines = setting("audit.log.max.lines.per.minute")
         assert isinstance(categories, tuple)
         assert isinstance(lines, int)
         self.audit = AuditLog(categories, lines, now)
@@ -39,11 +40,13 @@ class AccessControl:
 
         Before the node has metadata, no resource is known to be open, so only super users pass.
         """
-        image, current = self._image(), self._current
+        image = self._image()
+        current = self._current
         if image is EMPTY_IMAGE:
             return self._without_metadata
         if image.acls is not current.acls:
-            current = self._current = Authorizer(image.acls, current.super_users, current.allow_everyone)
+            current = Authorizer(image.acls, current.super_users, current.allow_everyone)
+            self._current = current
         return current
 
     def allows(self, caller: AuditedCaller, action: AuditedAction, change: str | None = None) -> bool:

@@ -183,7 +183,8 @@ class AuditLog:
             self.flush()
             self._period_ends = now + PERIOD
             self._budgets = {each: _Budget() for each in self._categories}
-        budget, subject = self._budgets[category], subject[:LONGEST_TEXT]
+        budget = self._budgets[category]
+        subject = subject[:LONGEST_TEXT]
         if category is Category.CHANGES and identity in budget.written:
             return False  # a repeated poll must not look like a lost change
         has_room = budget.total < self._limit and budget.by_subject[subject] < self._limit // 2

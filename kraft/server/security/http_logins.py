@@ -195,7 +195,8 @@ class HttpLogins:
         if self._checks >= MAX_CHECKS:
             return None
         self._checks += 1
-        checked = self._checking[digest] = asyncio.Event()
+        checked = asyncio.Event()
+        self._checking[digest] = checked
         try:
             return await self._check(scheme, proof, closed)
         except TooManyLoginsError:

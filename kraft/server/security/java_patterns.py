@@ -40,7 +40,9 @@ class Substitution(NamedTuple):
 
     def apply(self, text: str, *, replaces_all: bool) -> str:
         """Java's `replaceAll` or `replaceFirst`. For the former, `(.*)` matches once more at the end."""
-        parts, copied, position = [], 0, 0
+        parts = []
+        copied = 0
+        position = 0
         while position <= len(text) and (found := self.pattern.search(text, position)):
             parts.append(text[copied : found.start()])
             parts += [each if isinstance(each, str) else found[each] or "" for each in self.replacement]

@@ -55,7 +55,8 @@ class Scheduler:
         loop = asyncio.get_running_loop()
         scheduler = _SCHEDULERS.get(loop)
         if scheduler is None:
-            scheduler = _SCHEDULERS[loop] = Scheduler()
+            scheduler = Scheduler()
+            _SCHEDULERS[loop] = scheduler
         return scheduler
 
     def usage(self) -> dict[WorkClass, ClassUsage]:
@@ -88,9 +89,11 @@ class Scheduler:
 
     def _serve_queues(self) -> None:
         if not self._has_waiting_lanes:
-            self.spent, self._is_pass_scheduled = 0.0, False
+            self.spent = 0.0
+            self._is_pass_scheduled = False
             return
-        now, left = asyncio.get_running_loop().time(), PASS_BUDGET
+        now = asyncio.get_running_loop().time()
+        left = PASS_BUDGET
         unfinished: list[tuple[Lane, Resumable]] = []
         try:
             while (lane := self.shares.pop(now)) is not None:
@@ -98,7 +101,8 @@ class Scheduler:
                 if left <= 0:
                     break
         finally:  # if some work has raised, the other lanes must go on
-            self.spent, self._is_pass_scheduled = 0.0, False
+            self.spent = 0.0
+            self._is_pass_scheduled = False
             self.is_congested = bool(self.shares.queues[WorkClass.REQUESTS])
             self._has_waiting_lanes = any(self.shares.queues.values())
             if self._has_waiting_lanes:
@@ -210,10 +214,12 @@ class Lane(Account):
 
     def take_turn(self, unfinished: list[tuple[Lane, Resumable]]) -> float:
         """Serve the first entry, for the scheduler. Returns the seconds that count against the pass."""
-        scheduler, work = self.scheduler, self.waiting.popleft()
+        scheduler = self.scheduler
+        work = self.waiting.popleft()
         began = self.now()
         length = turn_length(self, began - self.enqueued_at)
-        self._is_in_turn, scheduler.turn_ends = True, began + length
+        self._is_in_turn = True
+        scheduler.turn_ends = began + length
         try:
             if isinstance(work, asyncio.Future):
                 return self._resume(work, length)
@@ -223,7 +229,8 @@ class Lane(Account):
             scheduler.charge(self, took)
             return took
         finally:
-            self._is_in_turn, scheduler.turn_ends = False, None
+            self._is_in_turn = False
+            scheduler.turn_ends = None
             if self.waiting:
                 scheduler.enqueue(self)
 

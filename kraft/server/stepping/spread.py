@@ -92,12 +92,14 @@ async def _sleep_for_rate(
     7 s remain. An operator may change the rate meanwhile, so the sleep goes in pieces of RECHECK seconds,
     and a doubled rate halves the rest.
     """
-    rate, now = rate_now(), clock.monotonic()
+    rate = rate_now()
+    now = clock.monotonic()
     remaining = size / rate - (now - since)
     while remaining > RECHECK:
         await asyncio.sleep(RECHECK)
         check()
-        old_rate, rate = rate, rate_now()
+        old_rate = rate
+        rate = rate_now()
         now += RECHECK
         remaining = (remaining - RECHECK) * (old_rate / rate)
     if remaining > 0:

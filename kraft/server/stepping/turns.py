@@ -109,7 +109,8 @@ class Turns:
         its client passes that connection as `payer` instead.
         """
         payer = client or payer
-        began, lane = self._now(), self._new.lane
+        began = self._now()
+        lane = self._new.lane
         try:
             # Even without time, one step is taken: it completes most requests, and costs less than a queue.
             done = lane.run_now(partial(self._advance, steps)) if lane.has_time() else advance(steps)

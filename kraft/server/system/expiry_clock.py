@@ -37,7 +37,8 @@ class ExpiryClock:
 
     def disregard(self, error_ms: int) -> None:
         """Follow the other nodes, which the wall clock is a little ahead of. That date is in no doubt."""
-        self._trusted_lead_ms, self._error_ms = self._lead_ms() - error_ms, error_ms
+        self._trusted_lead_ms = self._lead_ms() - error_ms
+        self._error_ms = error_ms
 
     @property
     def is_held(self) -> bool:

@@ -38,10 +38,12 @@ class Marks:
 
     def add(self, objects: Iterable[object]) -> list[object]:
         """Mark the objects that the collector tracks, and return those that had no mark."""
-        pages, new = self._pages, []
+        pages = self._pages
+        new = []
         for each in filter(gc.is_tracked, objects):
             address = id(each)
-            page, slot = pages[address >> _PAGE_BITS], (address & _IN_PAGE) >> _SLOT_BITS
+            page = pages[address >> _PAGE_BITS]
+            slot = (address & _IN_PAGE) >> _SLOT_BITS
             if not page[slot]:
                 page[slot] = 1
                 new.append(each)

@@ -73,7 +73,8 @@ class LoopWatch:
         now = self._loop.time()
         stall = now - self._due
         if now >= self._minute_ends:
-            self._last_minute, self._this_minute = self._this_minute, 0.0
+            self._last_minute = self._this_minute
+            self._this_minute = 0.0
             self._minute_ends = now + MINUTE
         self.note(stall)
         if stall >= LONG_STALL:

@@ -84,7 +84,8 @@ class WindowsFile:
         return -1
 
     def close(self) -> None:
-        shared, self._shared = self._shared, None
+        shared = self._shared
+        self._shared = None
         if shared is not None:
             self._storage.release(shared)
 

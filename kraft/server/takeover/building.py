@@ -112,7 +112,9 @@ def _put_in_place(directory: Path) -> None:
 
 
 def _build_draft(takeover: Takeover, directory: KafkaDirectory) -> None:
-    config, image, draft = takeover.config, takeover.image, directory.path / DRAFT_FOLDER
+    config = takeover.config
+    image = takeover.image
+    draft = directory.path / DRAFT_FOLDER
     draft.mkdir()
     for log in directory.logs:
         has_lost_segments = (config.node_id, log.topic, log.partition) in takeover.plan.with_lost_segments
@@ -165,7 +167,8 @@ def _write_controller_files(takeover: Takeover, draft: Path) -> None:
     All voters get the same snapshot, so it counts as committed. A voter that has started with an empty disk
     is behind, and wins no election against them.
     """
-    image, term = takeover.image, 1
+    image = takeover.image
+    term = 1
     entries = (NO_OP, 1, 0), (NO_OP, 2, term)
     snapshot = Snapshot(entries, image.next_offset, takeover.plan.snapshot)
     identity = QuorumIdentity((), str(image.metadata_id))

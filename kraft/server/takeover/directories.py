@@ -93,7 +93,8 @@ def examine_directory(directory: Path, *, is_live: bool = False) -> KafkaDirecto
             f"{directory}: has logs, but no {META_PROPERTIES}. Restore that file from a backup, or let Kafka "
             "write it anew, and stop Kafka again."
         )
-    logs, examine = [], examine_live_log if is_live else examine_log
+    logs = []
+    examine = examine_live_log if is_live else examine_log
     for folder, _, suffix in partition_folders(directory):
         if suffix == "future":
             raise TakeoverError(f"{folder}: a move between log directories is unfinished. {LET_KAFKA_FINISH}")

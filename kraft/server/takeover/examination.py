@@ -64,7 +64,8 @@ class Examination(msgspec.Struct, frozen=True):
 
 def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examination:
     """Raises TakeoverError, OSError, StorageError. A dry run reads all metadata within the node's reach."""
-    paths, without = [Path(each) for each in directories_of(config)], _left_out(config)
+    paths = [Path(each) for each in directories_of(config)]
+    without = _left_out(config)
     is_live = is_dry_run and does_kafka_run(paths)
     if not is_live:
         for path in paths:
@@ -122,7 +123,8 @@ def _left_out(config: NodeConfig) -> frozenset[int]:
     assert isinstance(names, tuple)
     if not all(name.isascii() and name.isdecimal() for name in names):
         raise TakeoverError(f"{WITHOUT_NODES}: is not a list of node ids. Write them like 2,3.")
-    without, voters = frozenset(map(int, names)), voters_of(config)
+    without = frozenset(map(int, names))
+    voters = voters_of(config)
     if voters and voters.keys() <= without:
         raise TakeoverError(f"{WITHOUT_NODES}: names every voter. At least one voter must take part.")
     return without
@@ -202,7 +204,8 @@ def _read_metadata(
 def _read_zookeeper(connect: str, *, awaits_stop: bool) -> MetadataCopy:
     from kraft.server.takeover.zookeeper import read_zookeeper
 
-    deadline, waited_for = time.monotonic() + _SESSION_SECONDS, ""
+    deadline = time.monotonic() + _SESSION_SECONDS
+    waited_for = ""
     while (metadata := read_zookeeper(connect)).running_brokers and awaits_stop:
         brokers = listed(metadata.running_brokers)
         if time.monotonic() >= deadline:
@@ -223,7 +226,8 @@ def _read_zookeeper(connect: str, *, awaits_stop: bool) -> MetadataCopy:
 
 def follow(found: Examination, plan: Plan) -> Takeover:
     """What the node builds for `plan`. Raises TakeoverError."""
-    config, image = found.config, decode_snapshot(plan.snapshot)
+    config = found.config
+    image = decode_snapshot(plan.snapshot)
     if plan.fingerprints.get(config.node_id, found.offer.fingerprint) != found.offer.fingerprint:
         raise TakeoverError(
             "the other nodes have taken over an earlier state of Kafka's cluster. Stop them, and run "

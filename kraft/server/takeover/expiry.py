@@ -41,11 +41,14 @@ def first_expiry(takeover: Takeover, now_ms: int, ahead_ms: int = 0) -> Expiry:
 
     Kafka's `server.properties` is not among its data, so only the user knows whether Kafka had that default.
     """
-    image, settings = takeover.image, BrokerConfiguration(takeover.config.node_id, takeover.config.static)
+    image = takeover.image
+    settings = BrokerConfiguration(takeover.config.node_id, takeover.config.static)
     deleted: Counter[str] = Counter()
-    by_default, compacted = set(), set()
+    by_default = set()
+    compacted = set()
     for log in (each for directory in takeover.directories for each in directory.logs):
-        config, layers = settings.log_config(image, log.topic), settings.layers(image, log.topic)
+        config = settings.log_config(image, log.topic)
+        layers = settings.layers(image, log.topic)
         if config.compacts and not log.topic.startswith("__"):
             compacted.add(log.topic)
         if not config.deletes:
@@ -77,7 +80,8 @@ def _refuse_deletion(log: KafkaLog, count: int, default: str) -> None:
 def expiring(log: KafkaLog, config: LogConfig, now_ms: int, *, by_age: bool = True) -> int:
     """The number of offsets that retention would delete at `now_ms`. Raises OSError, StorageError."""
     policy = RetentionPolicy.of_log(config, now_ms, finished_end=0, by_age=by_age)
-    segments, end = [each for each in log.segments if each.last and each.end > log.start], log.start
+    segments = [each for each in log.segments if each.last and each.end > log.start]
+    end = log.start
     for rule in policy.rules(sum(each.whole_size for each in segments)):
         candidates = (_Expirable(each) for each in segments if each.end <= rule.end_offset)
         end = max([end, *(each.segment.end for each in takewhile(rule.expires, candidates))])

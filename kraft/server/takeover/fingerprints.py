@@ -93,7 +93,8 @@ def describe_files(directory: KafkaDirectory, fingerprint: str, metadata_id: UUI
         segment = next((each for each in reversed(log.segments) if each.last), None)
         if segment is not None and segment.last is not None:
             ends.append(SharedEnd(log.folder.name, segment.path.name, segment.whole_size, segment.last))
-    size, of_partitions = size_of_segments(directory.path), _digest_of_partitions(directory.path)
+    size = size_of_segments(directory.path)
+    of_partitions = _digest_of_partitions(directory.path)
     return KafkaFiles(metadata_id, fingerprint, size, tuple(ends), of_partitions)
 
 

@@ -116,7 +116,8 @@ def try_link(source: Path, target: Path) -> bool:
 
 
 def _link_segment(segment: KafkaSegment, folder: Path) -> None:
-    source, target = segment.path, folder / segment.path.name
+    source = segment.path
+    target = folder / segment.path.name
     if not try_link(source, target):
         shutil.copy2(source, target)
     if all(is_closed_index(source.with_suffix(suffix), size) for suffix, size in _ENTRY_SIZES.items()):
@@ -139,7 +140,8 @@ def _copy_aborted(source: Path, target: Path) -> None:
 def _fill(log: KafkaLog, gap: range, folder: Path) -> None:
     earlier = [each for each in log.segments if each.base <= gap.start]
     last = next((each.last for each in reversed(earlier) if each.last), None)
-    epochs, modified = EpochCache(log.epochs or ()), earlier[-1].modified_ms / 1000
+    epochs = EpochCache(log.epochs or ())
+    modified = earlier[-1].modified_ms / 1000
     for base in gap[:: MAX_SPAN - 1]:
         offset = min(base + MAX_SPAN - 1, gap.stop) - 1
         epoch = epochs.epoch_at(offset)

@@ -149,8 +149,10 @@ def _outline(folder: Path) -> KafkaLog | None:
     segments = tuple(examine_segment(*each) for each in segment_files(folder).items())
     if not segments:
         return None
-    storage, (topic, _, partition) = LocalStorage(), folder.name.rpartition("-")
-    topic_id, epochs = read_topic_id(storage, str(folder)), read_epochs(storage, str(folder))
+    storage = LocalStorage()
+    (topic, _, partition) = folder.name.rpartition("-")
+    topic_id = read_topic_id(storage, str(folder))
+    epochs = read_epochs(storage, str(folder))
     return KafkaLog(
         folder,
         topic,
@@ -188,7 +190,8 @@ def examine_segment(base: int, path: Path) -> KafkaSegment:
         or any(each.next_offset < following.base_offset for each, following in pairwise(tail.headers))
     )
     end = base if last is None else last.next_offset
-    modified_ms, first_ms = path.stat().st_mtime_ns // 10**6, -1 if first is None else first.largest_timestamp
+    modified_ms = path.stat().st_mtime_ns // 10**6
+    first_ms = -1 if first is None else first.largest_timestamp
     return KafkaSegment(path, base, size, tail.end, end, last, is_sparse, modified_ms, first_ms)
 
 

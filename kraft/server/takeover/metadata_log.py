@@ -61,7 +61,8 @@ def read_metadata_log(folder: Path, cluster_id: str, *, may_be_torn: bool) -> Me
 class _Reader:
     def __init__(self, folder: Path) -> None:
         self.replay = MetadataReplay()
-        self.epoch = self.end = 0
+        self.epoch = 0
+        self.end = 0
         self.voters = _static_voters(folder)
         self._last_control = b""
 
@@ -79,7 +80,8 @@ class _Reader:
             if header.base_offset > self.end or header.partition_leader_epoch < self.epoch:
                 raise _damaged(path, f"the records do not continue at offset {self.end}")
             self._apply(path, header, batch, self.end)
-            self.epoch, self.end = header.partition_leader_epoch, header.next_offset
+            self.epoch = header.partition_leader_epoch
+            self.end = header.next_offset
 
     def _apply(self, path: Path, header: BatchHeader, batch: bytes, first_offset: int) -> None:
         try:
@@ -102,7 +104,8 @@ class _Reader:
 def _batches(path: Path, *, may_be_torn: bool) -> Iterator[tuple[BatchHeader, bytes]]:
     """The file's batches. A bad batch is a torn write only if no valid batch follows."""
     with reading(path) as file:
-        size, end = file.size(), 0
+        size = file.size()
+        end = 0
         for position, header in scan_valid(file, 0, size):
             yield header, file.read_at(position, header.size)
             end = position + header.size
@@ -119,14 +122,18 @@ def _static_voters(folder: Path) -> tuple[int, ...]:
 
 
 def _voters_in(value: bytes) -> tuple[int, ...]:
-    fields, voters = FieldReader(memoryview(value), compact=True, position=2), []
+    fields = FieldReader(memoryview(value), compact=True, position=2)
+    voters = []
     for _voter in fields.items():
         voters.append(fields.int32())
         _directory = fields.uuid()
         for _endpoint in fields.items():
-            _name, _host, _port = fields.string(), fields.string(), fields.int16()
+            _name = fields.string()
+            _host = fields.string()
+            _port = fields.int16()
             fields.skip_tags()
-        _lowest_version, _highest_version = fields.int16(), fields.int16()
+        _lowest_version = fields.int16()
+        _highest_version = fields.int16()
         fields.skip_tags()
         fields.skip_tags()
     return tuple(voters)

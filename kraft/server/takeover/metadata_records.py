@@ -29,7 +29,9 @@ from metadata.records import (
 
 _FRAME_VERSION: Final = 1
 _DOUBLE: Final = Struct(">d")
-_BEGIN, _END, _ABORT = 23, 24, 25
+_BEGIN = 23
+_END = 24
+_ABORT = 25
 """The types that frame a transaction of the controller (KIP-868)."""
 _WITHOUT_EFFECT: Final = {0: 4, 1: 0, 7: 0, 8: 0, 16: 0, 17: 3, 20: 0, 27: 0, 29: 0}
 """The highest version of each type about nodes. The new nodes register themselves."""
@@ -92,7 +94,8 @@ class MetadataReplay:
         if frame != _FRAME_VERSION:
             raise UnknownRecordError(f"frame version {frame}")
         if kind in (_BEGIN, _END, _ABORT) and version == 0:
-            ended, self._transaction = self._transaction, [] if kind == _BEGIN else None
+            ended = self._transaction
+            self._transaction = [] if kind == _BEGIN else None
             if ended and kind == _END:
                 for change in ended:
                     change()
@@ -125,8 +128,10 @@ class MetadataReplay:
         )
 
     def _topic(self, fields: FieldReader, _: int) -> None:
-        name, topic_id = fields.string(), UUID(bytes=fields.uuid())
-        self._names[topic_id], self._partitions[topic_id] = name, {}
+        name = fields.string()
+        topic_id = UUID(bytes=fields.uuid())
+        self._names[topic_id] = name
+        self._partitions[topic_id] = {}
 
     def _topic_removal(self, fields: FieldReader, _: int) -> None:
         topic_id = UUID(bytes=fields.uuid())
@@ -134,7 +139,8 @@ class MetadataReplay:
         self._configs.pop((ConfigResourceType.TOPIC, self._names.pop(topic_id)), None)
 
     def _partition(self, fields: FieldReader, version: int) -> None:
-        number, topic_id = fields.int32(), UUID(bytes=fields.uuid())
+        number = fields.int32()
+        topic_id = UUID(bytes=fields.uuid())
         replicas, isr, removing, adding = (fields.int32s() for _ in range(4))
         leader, leader_epoch, _partition_epoch = (fields.int32() for _ in range(3))
         if version >= 1:
@@ -147,7 +153,8 @@ class MetadataReplay:
         )
 
     def _partition_change(self, fields: FieldReader, _: int) -> None:
-        number, partitions = fields.int32(), self._partitions[UUID(bytes=fields.uuid())]
+        number = fields.int32()
+        partitions = self._partitions[UUID(bytes=fields.uuid())]
         tags = fields.tags()
         lists = {name: tags[tag].int32s() for tag, name in _CHANGED_LISTS.items() if tag in tags}
         changed = replace(partitions[number], **lists)
@@ -165,14 +172,16 @@ class MetadataReplay:
 
     def _config(self, fields: FieldReader, _: int) -> None:
         settings = self._configs.setdefault((ConfigResourceType(fields.int8()), fields.string()), {})
-        name, value = fields.string(), fields.nullable_string()
+        name = fields.string()
+        value = fields.nullable_string()
         if value is None:
             settings.pop(name, None)
         else:
             settings[name] = value
 
     def _user(self, fields: FieldReader, _: int) -> None:
-        name, mechanism = fields.string(), ScramMechanism(fields.int8())
+        name = fields.string()
+        mechanism = ScramMechanism(fields.int8())
         salt, stored_key, server_key = (bytes(fields.nullable_bytes() or b"") for _ in range(3))
         self._users[name, mechanism] = UserScramCredentialRecord(
             name, mechanism, salt, stored_key, server_key, fields.int32()
@@ -191,17 +200,23 @@ class MetadataReplay:
             parts.append(QuotaEntityPart(fields.string(), fields.nullable_string()))
             fields.skip_tags()
         key = tuple(sorted(parts, key=lambda part: part.entity_type)), fields.string()
-        (value,), is_removed = fields.fields(_DOUBLE), fields.int8()
+        (value,) = fields.fields(_DOUBLE)
+        is_removed = fields.int8()
         if is_removed:
             self._quotas.pop(key, None)
         else:
             self._quotas[key] = value
 
     def _producer_ids(self, fields: FieldReader, _: int) -> None:
-        _broker, _broker_epoch, self._next_producer_id = fields.int32(), fields.int64(), fields.int64()
+        _broker = fields.int32()
+        _broker_epoch = fields.int64()
+        self._next_producer_id = fields.int64()
 
     def _acl(self, fields: FieldReader, _: int) -> None:
-        acl_id, kind, name, pattern = fields.uuid(), fields.int8(), fields.string(), fields.int8()
+        acl_id = fields.uuid()
+        kind = fields.int8()
+        name = fields.string()
+        pattern = fields.int8()
         entry = fields.string(), fields.string(), fields.int8(), fields.int8()
         try:
             self._acls[acl_id] = Acl.from_codes(kind, name, pattern, *entry)
@@ -212,10 +227,13 @@ class MetadataReplay:
         self._acls.pop(fields.uuid(), None)
 
     def _token(self, fields: FieldReader, _: int) -> None:
-        _owner, _requester = fields.string(), fields.string()
+        _owner = fields.string()
+        _requester = fields.string()
         for _renewer in fields.items():
             fields.string()
-        _issued, _longest, _expiry = fields.int64(), fields.int64(), fields.int64()
+        _issued = fields.int64()
+        _longest = fields.int64()
+        _expiry = fields.int64()
         self._tokens.add(fields.string())
 
     def _token_removal(self, fields: FieldReader, _: int) -> None:

@@ -46,15 +46,19 @@ def only_copies(directories: Iterable[Path], records: Iterable[KafkaFiles], *, o
     `directories` are all of the node's, since a log may have moved between them.
     """
     paths = list(directories)
-    kafkas, own = _logs_in(paths), _logs_in(each / OWN_FOLDER for each in paths)
+    kafkas = _logs_in(paths)
+    own = _logs_in(each / OWN_FOLDER for each in paths)
     removed, kept = (kafkas, own) if of_kafka else (own, kafkas)
     shared_ends = {end.folder: end.last.next_offset for each in records for end in each.ends}
     found: Counter[tuple[str, Reason]] = Counter()
     for name, log in removed.items():
-        start, end, other = log.offsets.start, log.offsets.stop, kept.get(name)
+        start = log.offsets.start
+        end = log.offsets.stop
+        other = kept.get(name)
         shared_end = shared_ends.get(name, 0)
         if other is not None and not other.is_same(log):  # the topic was created anew on one side
-            other, shared_end = None, 0
+            other = None
+            shared_end = 0
         deleted_end = shared_end if other is None else min(shared_end, other.offsets.start)
         found[log.topic, Reason.DELETED] += len(range(start, min(end, deleted_end)))
         found[log.topic, Reason.NEVER_SHARED] += len(range(max(start, shared_end), end))
@@ -75,7 +79,8 @@ def _logs_in(directories: Iterable[Path]) -> dict[str, _Log]:
 def _offsets_in(folder: Path) -> range:
     """From the first segment to the last batch. What Kafka has appended to a shared segment lies behind."""
     segments = segment_files(folder)
-    start, limit = min(segments, default=0), 2**63
+    start = min(segments, default=0)
+    limit = 2**63
     for base, path in reversed(segments.items()):
         with suppress(FileNotFoundError):  # a running node may remove a segment
             if path.stat().st_size > BATCH_OVERHEAD:  # more than the empty batch that fills a gap

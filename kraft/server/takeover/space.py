@@ -70,7 +70,8 @@ def measure_disks(
         ]
         needed = sum(_SPARE_BYTES + sum(map(needed_space, each.logs)) for each in sharing)
         needed += sum(each.size for each in copied)
-        paths, logs = [each.path for each in sharing], [log for each in sharing for log in each.logs]
+        paths = [each.path for each in sharing]
+        logs = [log for each in sharing for log in each.logs]
         disks.append(Disk(paths, logs, copied, needed, _room(config, paths[0], needed, copied)))
     return disks
 
@@ -85,7 +86,8 @@ def _try_link(log: KafkaLog, directory: Path) -> bool:
 
 
 def _room(config: NodeConfig, directory: Path, needed: int, copied: Sequence[KafkaLog]) -> int | None:
-    storage, setting = LocalStorage(), config.settings[RESERVE_KEY] if config.is_broker else 0
+    storage = LocalStorage()
+    setting = config.settings[RESERVE_KEY] if config.is_broker else 0
     assert isinstance(setting, int)
     total, free = storage.space(str(nearest_existing(directory)))
     if total < 0:

@@ -115,7 +115,8 @@ def dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
 @explaining_failures()
 def _dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
     found = examine(config, zookeeper, is_dry_run=True)
-    copy, voters = found.offer.copy, voters_of(config)
+    copy = found.offer.copy
+    voters = voters_of(config)
     if copy is None:
         raise TakeoverError("this node does not take part, and has no metadata. Check one of the others.")
     check_voters(copy, voters or copy.voters, found.without)

@@ -70,7 +70,8 @@ def grown_segments(directory: Path, record: KafkaFiles) -> Iterator[tuple[Path, 
                     "directories instead."
                 )
         elif path.stat().st_size > end.size:
-            added, bases = _header_at(path, end.size), segment_files(path.parent)
+            added = _header_at(path, end.size)
+            bases = segment_files(path.parent)
             following = next((base for base in bases if base > end.last.base_offset), None)
             is_kafkas = added is not None and following is not None and added.base_offset >= following
             if is_shared or is_kafkas:
@@ -121,7 +122,8 @@ def _bar_kafka(directory: Path) -> None:
 
 def _replace_identity(directory: Path) -> None:
     """A release that does not know OWN_FOLDER refuses the level in our file, and does not start empty."""
-    own, draft = directory / OWN_FOLDER / META_PROPERTIES, directory / f"{META_PROPERTIES}.tmp"
+    own = directory / OWN_FOLDER / META_PROPERTIES
+    draft = directory / f"{META_PROPERTIES}.tmp"
     draft.unlink(missing_ok=True)
     if not try_link(own, draft):
         shutil.copyfile(own, draft)

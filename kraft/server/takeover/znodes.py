@@ -189,7 +189,8 @@ def _topic(tree: _Tree, name: str) -> KafkaTopic:
 
 def _broker_configs(tree: _Tree) -> tuple[list[ConfigRecord], list[str]]:
     """The readable settings of brokers, and a phrase for each encrypted setting."""
-    configs, encrypted = [], []
+    configs = []
+    encrypted = []
     for name in tree.below("/config/brokers"):
         is_default = name == _DEFAULT_ENTITY
         for key, value in tree.settings(f"/config/brokers/{name}").items():
@@ -219,7 +220,8 @@ def _users(tree: _Tree) -> Iterator[UserScramCredentialRecord]:
                     base64.b64decode(fields[each], validate=True)
                     for each in ("salt", "stored_key", "server_key")
                 )
-                mechanism, iterations = ScramMechanism.of(key), int(fields["iterations"])
+                mechanism = ScramMechanism.of(key)
+                iterations = int(fields["iterations"])
             yield UserScramCredentialRecord(
                 unquote_plus(name), mechanism, salt, stored_key, server_key, iterations
             )
@@ -229,7 +231,8 @@ def _quotas(tree: _Tree) -> Iterator[ClientQuotaRecord]:
     """A path alternates between types and URL-encoded names, as in `users/ann/clients/<default>`."""
     for folder in _QUOTA_TYPES:
         for below in tree.below(f"/config/{folder}"):
-            path, steps = f"/config/{folder}/{below}", [folder, *below.split("/")]
+            path = f"/config/{folder}/{below}"
+            steps = [folder, *below.split("/")]
             for key, text in tree.settings(path).items():
                 if _is_credential(key):
                     continue
@@ -248,7 +251,8 @@ def _acls(tree: _Tree) -> Iterator[Acl]:
     """A path has the resource's type, and then its name, which may contain slashes."""
     for root, pattern in _ACL_ROOTS.items():
         for below in tree.below(root):
-            path, (kind, _, name) = f"{root}/{below}", below.partition("/")
+            path = f"{root}/{below}"
+            (kind, _, name) = below.partition("/")
             stored = tree.read(path, _Acls)
             if stored is not None:
                 for entry in stored.acls:

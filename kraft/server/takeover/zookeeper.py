@@ -37,7 +37,8 @@ def copy_znodes(connect: str, timeout: float) -> dict[str, bytes]:
             for root in ROOTS:
                 pending = [root]
                 while pending:
-                    paths, pending[-_IN_FLIGHT:] = pending[-_IN_FLIGHT:], []
+                    paths = pending[-_IN_FLIGHT:]
+                    pending[-_IN_FLIGHT:] = []
                     pending += _copy(client, paths, znodes, timeout)
     except NoAuthError:
         raise TakeoverError(

@@ -93,7 +93,8 @@ class ClockCheck:
                         "Correct the wrong clock, for example with NTP. The node then starts automatically."
                     ),
                 )
-            leads, is_logged = [], True
+            leads = []
+            is_logged = True
             await asyncio.sleep(RETRY_INTERVAL)
         self._settled_at = self._clock.monotonic() + SETTLING
         self.expiry.accept(self.expiry.jump_ms())
@@ -113,13 +114,17 @@ class ClockCheck:
 
         `members` returns the other machines of the cluster, of which one must answer. Runs until cancelled.
         """
-        known_ms, settled_at = 0, 0.0
+        known_ms = 0
+        settled_at = 0.0
         answers: dict[Address, int] = {}
         while True:
             await asyncio.sleep(JUMP_INTERVAL)
-            jump_ms, now = self.expiry.jump_ms(), self._clock.monotonic()
+            jump_ms = self.expiry.jump_ms()
+            now = self._clock.monotonic()
             if jump_ms > known_ms + MAX_STEP_MS:
-                known_ms, settled_at, answers = jump_ms, now + SETTLING, {}
+                known_ms = jump_ms
+                settled_at = now + SETTLING
+                answers = {}
                 reason = (
                     f"this machine's clock is {jump_ms / 1000:,.0f} s ahead of the date that the node trusts"
                 )
@@ -149,7 +154,8 @@ class ClockCheck:
 
     def _judge(self, leads: Collection[int]) -> None:
         """Hold or release the expiry. Nodes that agree end no doubt: a power loss can reset all clocks."""
-        now_ms, was_held = self._clock.wall_ms(), self.expiry.limit_ms is not None
+        now_ms = self._clock.wall_ms()
+        was_held = self.expiry.limit_ms is not None
         of_nodes = contradicting_lead(leads, by_majority=False) or 0
         of_disk = 0 if self._written_ms is None or self._is_settled else now_ms - self._written_ms
         lead = max(of_nodes, of_disk)

@@ -93,7 +93,8 @@ class FramedSocket(asyncio.BufferedProtocol):
         return view[self._filled :] if self._filled else view
 
     def buffer_updated(self, nbytes: int) -> None:
-        end, self._filled = self._filled + nbytes, 0
+        end = self._filled + nbytes
+        self._filled = 0
         self._may_ping = True
         large = self._large
         try:
@@ -110,7 +111,8 @@ class FramedSocket(asyncio.BufferedProtocol):
 
     def _take_frames(self, end: int) -> None:
         """Deliver the whole frames before `end`, and keep the beginning of the next frame."""
-        view, start = self._view, 0
+        view = self._view
+        start = 0
         while end - start >= _SIZE.size:
             if self._is_closed:
                 return
@@ -121,7 +123,8 @@ class FramedSocket(asyncio.BufferedProtocol):
             if first + size > end:
                 if _SIZE.size + size <= BUFFER_SIZE:
                     break
-                self._large, self._filled = memoryview(bytearray(size)), end - first
+                self._large = memoryview(bytearray(size))
+                self._filled = end - first
                 self._large[: self._filled] = view[first:end]
                 return
             start = first + size

@@ -115,7 +115,8 @@ class Transcript(msgspec.Struct, frozen=True):
     server_nonce: bytes
 
     def _encoded(self) -> bytes:
-        client, server = self.client, self.server
+        client = self.client
+        server = self.server
         return cbor2.dumps(
             [
                 VERSION,

@@ -84,7 +84,8 @@ class LinkGate:
         """See `LinkSecurity.admit`."""
         if secret == self._own_secret:
             return True
-        of_controllers, of_brokers = self._proofs.to_controllers, self._proofs.between_brokers
+        of_controllers = self._proofs.to_controllers
+        of_brokers = self._proofs.between_brokers
         shortfall = self._shortfall(of_brokers, request, secret)
         if shortfall is None:
             return True

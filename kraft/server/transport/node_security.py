@@ -63,7 +63,8 @@ def link_security(config: NodeConfig, tls: NodeTls) -> LinkSecurity:
 
 def warning_about_peers(config: NodeConfig, tls: NodeTls) -> str | None:
     """The warning, if other nodes with the same settings would refuse this node's certificate."""
-    proofs, address = config.cluster.proofs, config.network.advertised_node_listener
+    proofs = config.cluster.proofs
+    address = config.network.advertised_node_listener
     if config.network.node_protocol.uses_tls:
         problem = problem_with_peers(_NodeListenerTls(config, tls), address.host)
     elif proofs is not None and (listener := proofs.between_brokers.tls_listener):

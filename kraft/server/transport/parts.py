@@ -46,7 +46,8 @@ class Parts:
 
     def _cut(self, payload: Sequence[Attachment]) -> Iterator[list[bytes]]:
         """The pieces of each part. Small slices share a part, because each part takes a pass of the loop."""
-        most = room = self._limits.part
+        most = self._limits.part
+        room = most
         pieces: list[bytes] = []
         for source in payload:
             size = len(source) if isinstance(source, bytes) else source.size
@@ -54,7 +55,8 @@ class Parts:
                 length = min(most, size - start)
                 if length > room:
                     yield pieces
-                    pieces, room = [], most
+                    pieces = []
+                    room = most
                 if isinstance(source, bytes):
                     piece = source[start : start + length]
                 else:
@@ -143,7 +145,8 @@ class Reassembly:
                 raise ProtocolError(f"a message of {size} bytes where {self._limits.max_message} are allowed")
             if len(self._incomplete) >= self._limits.calls_per_link:
                 raise ProtocolError(f"more than {self._limits.calls_per_link} messages in parts at once")
-            incomplete = self._incomplete[part.id] = _PartialMessage(size)
+            incomplete = _PartialMessage(size)
+            self._incomplete[part.id] = incomplete
         end = len(incomplete.buffer) + len(part.payload)
         if size != incomplete.size or end > size or not part.payload:
             raise ProtocolError("a part that does not fit its message")

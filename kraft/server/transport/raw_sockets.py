@@ -30,7 +30,8 @@ async def first_byte(connection: socket.socket) -> bytes:
 
 
 async def _until_readable(descriptor: int) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
     loop.add_reader(descriptor, readable.set)
     try:
         await readable.wait()

@@ -174,8 +174,10 @@ def join(one: End, other: End, there: CurrentDelay, back: CurrentDelay) -> tuple
     """Forward between two open ends; `there` is the delay from `one` to `other`."""
     forth = Direction(one, other, there)
     home = Direction(other, one, back)
-    one.out = other.into = forth
-    other.out = one.into = home
+    one.out = forth
+    other.into = forth
+    other.out = home
+    one.into = home
     for direction, end in ((forth, one), (home, other)):
         for data in end.early:
             direction.received(data)

@@ -38,7 +38,10 @@ if TYPE_CHECKING:
 
 _SCHEMAS = "__kraft_schemas"
 _UNFINISHED = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
-_GROUP, _SET_FOR_GROUP, _DELETE, _LEAVE = 32, 8, 1, -1
+_GROUP = 32
+_SET_FOR_GROUP = 8
+_DELETE = 1
+_LEAVE = -1
 """A resource type, a config source, an operation on a config, and a member epoch."""
 
 
@@ -155,7 +158,8 @@ async def _delete_group_settings(client: ClusterClient, broker: int) -> bool:
     request = DescribeConfigsRequest(
         [asked(_GROUP, each.resource_name, None) for each in listed.config_resources]
     )
-    resource, changes = IncrementalAlterConfigsRequest.AlterConfigsResource, []
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    changes = []
     for group in (await client.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results:
         if keys := [each.name for each in group.configs if each.config_source == _SET_FOR_GROUP]:
             removals = [resource.AlterableConfig(key, _DELETE) for key in keys]

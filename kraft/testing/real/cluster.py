@@ -80,13 +80,15 @@ class ProcessCluster:
         """Start the nodes, and wait until every broker serves."""
         if self._thread is not None:
             raise ClusterError("the cluster is already running. Call stop() first.")
-        thread = self._thread = SupervisorThread(self.layout)
+        thread = SupervisorThread(self.layout)
+        self._thread = thread
         self._nodes = {node_id: ClusterNode(thread, node_id) for node_id in thread.supervisor.processes}
         atexit.register(self.stop)
 
     def stop(self) -> None:
         """Kill the nodes and remove their data. Does nothing if the cluster is not running."""
-        thread, self._thread = self._thread, None
+        thread = self._thread
+        self._thread = None
         if thread is not None:
             atexit.unregister(self.stop)
             thread.stop()
@@ -132,7 +134,8 @@ class ProcessCluster:
 
     def registry_settings(self, user: Literal["admin", "writer", "reader"] = "admin") -> dict[str, str]:
         """The settings of confluent-kafka's `SchemaRegistryClient`. Without `secure`, only the URL."""
-        settings, security = {"url": self.registry_url}, self._running.supervisor.security
+        settings = {"url": self.registry_url}
+        security = self._running.supervisor.security
         if security is not None:
             login = security.login(user)
             settings["basic.auth.user.info"] = f"{login.user}:{login.password}"

@@ -22,7 +22,8 @@ class ClusterPool:
         """Reset and return the running cluster with the layout of `wanted`, or else start `wanted`."""
         layout = wanted.layout
         if layout in self._running:
-            cluster = self._running[layout] = self._running.pop(layout)
+            cluster = self._running.pop(layout)
+            self._running[layout] = cluster
             try:
                 cluster.reset()
                 return cluster

@@ -123,7 +123,8 @@ class ClusterSupervisor:
 
     async def disconnect(self) -> None:
         """Close the supervisor's own connections. The next request opens new connections."""
-        observer, self._observer = self._observer, self._new_observer()
+        observer = self._observer
+        self._observer = self._new_observer()
         await observer.client.close()
 
     def _available(self, node_ids: Collection[int]) -> list[int]:
@@ -289,7 +290,8 @@ class ClusterSupervisor:
             self._disturbed = False
 
     async def _heal_node(self, node_id: int) -> None:
-        process, faults = self.processes[node_id], self._faults[node_id]
+        process = self.processes[node_id]
+        faults = self._faults[node_id]
         if self._delays.pop(node_id, None):
             await self._apply_delays()
         if _Fault.FULL_DISK in faults:

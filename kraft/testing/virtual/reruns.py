@@ -101,7 +101,8 @@ class Rerun:
     def _run(self, name: str, seed: int, *, is_alone: bool) -> Outcome:
         """A history that runs alone has the terminal, for its output and for a debugger."""
         with tempfile.TemporaryDirectory(prefix="kraft-history-") as folder:
-            result, output = Path(folder, "result"), Path(folder, "output")
+            result = Path(folder, "result")
+            output = Path(folder, "output")
             request = HistoryRequest(
                 name, seed, is_alone, self.outcomes, os.getpid(), str(result), self.is_script
             )
@@ -157,7 +158,8 @@ def _with_pytest() -> Rerun | None:
     if not RUNNING:
         return None
     item, outcomes = RUNNING[-1]
-    config, node = item.config, _node_of(item)
+    config = item.config
+    node = _node_of(item)
     given = [*map(str, config.invocation_params.args)]
 
     def arguments(folder: Path) -> list[str]:
@@ -188,7 +190,8 @@ def _node_of(item: pytest.Item) -> str:
 
 
 def _with_unittest(case: TestCase) -> Rerun | None:
-    node, script = case.id(), getattr(sys.modules["__main__"], "__file__", None)
+    node = case.id()
+    script = getattr(sys.modules["__main__"], "__file__", None)
     if type(case).__module__ != "__main__":
         arguments = ["-m", "unittest", node]
     elif script is not None:

@@ -123,7 +123,8 @@ class ExtentCache[V: Sized]:
             return None
         if (request := self._request_for(extent)) is None:
             self._ahead.pop(extent, None)
-            request = self._wanted[extent] = ExtentRequest(extent, topic_id, self.now, self.now)
+            request = ExtentRequest(extent, topic_id, self.now, self.now)
+            self._wanted[extent] = request
             self._wake()
         request.asked_at = self.now
         return request
@@ -152,7 +153,8 @@ class ExtentCache[V: Sized]:
         if not self._make_room(extent.size + ENTRY_BYTES, by_force=queue is self._starving):
             return None
         self.size += extent.size + ENTRY_BYTES
-        request = self.running[extent] = queue.pop(extent)
+        request = queue.pop(extent)
+        self.running[extent] = request
         return request
 
     def end(self, request: ExtentRequest, outcome: V | BucketError) -> None:
@@ -175,7 +177,8 @@ class ExtentCache[V: Sized]:
 
     def tick(self, now: float) -> None:
         """Advance the time: free idle extents, forget failures, and find the requests that starve."""
-        passed, self.now = now - self.now, now
+        passed = now - self.now
+        self.now = now
         for entries in (self._in_use, self._finished):
             while entries and next(iter(entries.values())).used_at <= now - KEPT_FOR:
                 self._evict(next(iter(entries)))
@@ -183,7 +186,8 @@ class ExtentCache[V: Sized]:
         for queue in (self.running, self._starving, self._wanted, self._ahead):
             for request in tuple(queue.values()):
                 if request.waiters:
-                    request.asked_at, request.waited = now, request.waited + passed
+                    request.asked_at = now
+                    request.waited = request.waited + passed
                 if queue is not self.running and request.asked_at <= now - WANTED_FOR:
                     del queue[request.extent]
                 elif queue is self._wanted and (

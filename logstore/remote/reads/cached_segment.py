@@ -39,7 +39,9 @@ class CachedSegment:
 def find_batches(extent: Extent, data: Buffer) -> Steps[CachedSegment]:
     """Index the bytes of a remote segment, in steps. Raises DamagedObjectError."""
     segment = CachedSegment(data)
-    position, next_offset, size = 0, 0, len(data)
+    position = 0
+    next_offset = 0
+    size = len(data)
     while position + BATCH_OVERHEAD <= size:
         base_offset, length, magic, delta = _BOUNDS.unpack_from(data, position)
         is_whole = BATCH_OVERHEAD <= LOG_OVERHEAD + length <= size - position
@@ -49,7 +51,8 @@ def find_batches(extent: Extent, data: Buffer) -> Steps[CachedSegment]:
             or not next_offset <= base_offset <= base_offset + delta < 2**63 - 1
         ):
             break
-        position, next_offset = position + LOG_OVERHEAD + length, base_offset + delta + 1
+        position = position + LOG_OVERHEAD + length
+        next_offset = base_offset + delta + 1
         segment.positions.append(position)
         segment.nexts.append(next_offset)
         if not len(segment.nexts) % BATCHES_PER_STEP:

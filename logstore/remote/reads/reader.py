@@ -73,7 +73,8 @@ class RemoteReader:
         for span in self.segments_from(offset):
             self._read_ahead(offset, span, with_aborted=with_aborted)
             segment = self.segment(span)
-            positions, first = segment.positions, segment.count_below(offset)
+            positions = segment.positions
+            first = segment.count_below(offset)
             if first < (count := segment.count_below(self.end_of(span))):
                 fitting = bisect_right(positions, positions[first] + max_bytes) - 1
                 stop = min(count, segment.count_below(up_to), max(fitting, first + at_least_one))
@@ -87,7 +88,8 @@ class RemoteReader:
             return self._log.read(self.local_start, max_bytes, up_to=up_to, at_least_one=at_least_one)
 
     def _read_ahead(self, offset: int, span: Span, *, with_aborted: bool) -> None:
-        cache, topic_id = self._cache, self._key[0]
+        cache = self._cache
+        topic_id = self._key[0]
         count, room = cache.window(self._key, offset, span)
         with suppress(RemoteReadError):
             try:

@@ -28,7 +28,8 @@ class TieredSearch:
 
     def offset_for_time(self, timestamp: int) -> TimeSearch:
         """See `Log.offset_for_time`."""
-        log, offset = self._log, 0
+        log = self._log
+        offset = 0
         while True:
             offset, batch = yield from log.loads.in_steps(partial(self._advance, offset, timestamp))
             if batch is not None:
@@ -52,7 +53,8 @@ class TieredSearch:
         reader = self._reader()
         if (span := next(reader.segments_from(offset, timestamp), None)) is None:
             return reader.local_start, None
-        segment, end = reader.segment(span), reader.end_of(span)
+        segment = reader.segment(span)
+        end = reader.end_of(span)
         numbers = range(segment.count_below(offset), segment.count_below(end))
         for number in numbers[:BATCHES_PER_STEP]:
             header = read_header(segment.data, at := segment.positions[number])
@@ -94,7 +96,8 @@ class TieredSearch:
         return best
 
     def _largest_in_segment(self, reader: RemoteReader, span: Span, offsets: range) -> LogSteps[int]:
-        largest, offset = NO_TIMESTAMP, offsets.start
+        largest = NO_TIMESTAMP
+        offset = offsets.start
         while offset < offsets.stop:
             scan = partial(_scan, reader, span, offset, offsets.stop)
             offset, found = yield from self._log.loads.in_steps(scan)

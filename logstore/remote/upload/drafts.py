@@ -51,7 +51,8 @@ class Drafts:
 
     def place(self) -> None:
         """Give the index pages and the producers' layer of the last draft to the packer."""
-        self._placed = draft = self._waiting[-1][0] if self._waiting else self._last_stored
+        draft = self._waiting[-1][0] if self._waiting else self._last_stored
+        self._placed = draft
         self._needed = {name for _, name in self._waiting if name is not None}
         if draft is None:
             return

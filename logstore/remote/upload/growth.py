@@ -89,7 +89,8 @@ class Growth:
 
     def draft(self) -> LogSteps[Draft]:
         """The present state, without the producers that the log has expired."""
-        producers, remote = self._producers, self.remote
+        producers = self._producers
+        remote = self.remote
         producers.forget_replicated(remote.end_offset)
 
         def encode() -> NextLayer:
@@ -114,7 +115,8 @@ class Growth:
         A renewal passes the next segments of the `old` copy. The result may then be one of those.
         Raises StorageError, OvertakenError, and KafkaError for damage, which is reported to the log.
         """
-        view, offset = self._view, self.remote.end_offset
+        view = self._view
+        offset = self.remote.end_offset
         floor = view.segment_at(offset).base_offset
         tail = small_tail(self.remote.spans, max(floor, self.remote.start_offset))
         most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(each.size for each in tail)))
@@ -133,7 +135,8 @@ class Growth:
         )
         if not merged.begins(data):
             data = data[merged.size :]
-            merged, checksum = Merged(), crc32c(data)
+            merged = Merged()
+            checksum = crc32c(data)
         try:
             batches = yield from self._verify(memoryview(data)[merged.size :], found.size, segment)
         except KafkaError:
@@ -163,7 +166,8 @@ class Growth:
 
     def _note_cleanings(self) -> None:
         """Record what compaction has done to the batches that are read next."""
-        view, remote = self._view, self.remote
+        view = self._view
+        remote = self.remote
         if has_missed_purges(view, remote):
             raise OvertakenError
         if view.compacted_to > remote.end_offset:
@@ -175,14 +179,21 @@ class Growth:
 
     def _verify(self, data: memoryview, size: int, segment: SegmentView) -> LogSteps[_Verified]:
         """Verify the `size` bytes of new batches, and apply the batches to the producers' state."""
-        offset, limit = self.remote.end_offset, min(self._end, segment.next_offset)
-        header = first = read_header(data)
+        offset = self.remote.end_offset
+        limit = min(self._end, segment.next_offset)
+        header = read_header(data)
+        first = header
         # Only the log start may lie inside a batch.
         lowest = offset if self.remote.spans else segment.base_offset
-        position, work, timestamp, gap, aborted = 0, 0, -1, range(0), AbortedTransactions()
+        position = 0
+        work = 0
+        timestamp = -1
+        gap = range(0)
+        aborted = AbortedTransactions()
         while position < size:
             header = read_header(data, position)
-            base_offset, next_offset = header.base_offset, header.next_offset
+            base_offset = header.base_offset
+            next_offset = header.next_offset
             is_in_order = lowest <= base_offset and offset < next_offset <= limit
             if not (is_in_order and check_crc(data, position, header)):
                 raise _damaged(offset)
@@ -198,7 +209,8 @@ class Growth:
             if base_offset > offset:
                 gap = range(offset, base_offset)
             timestamp = max(timestamp, header.largest_timestamp)
-            lowest = offset = next_offset
+            lowest = next_offset
+            offset = next_offset
             position += header.size
             work += header.batch_length + _BATCH_COST
             if work >= _BYTES_PER_STEP:
@@ -208,7 +220,8 @@ class Growth:
 
     def _append(self, span: Span, merged: Merged, batches: _Verified) -> Span:
         """Put the span of the new batches in the place of the merged spans."""
-        parts, spans = (*merged.spans, span), self.remote.spans
+        parts = (*merged.spans, span)
+        spans = self.remote.spans
         aborted_from = [each.aborted_from for each in merged.spans if each.aborted_from is not None]
         span = replace(
             span,

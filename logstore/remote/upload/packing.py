@@ -38,7 +38,8 @@ class NewObject(msgspec.Struct):
 
     def take_content(self) -> bytes:
         """Join the parts, and free them. A single part is not copied."""
-        parts, self.parts = self.parts, []
+        parts = self.parts
+        self.parts = []
         return b"".join(parts)
 
 

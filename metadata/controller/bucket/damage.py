@@ -33,6 +33,7 @@ def lead_for_repair(view: View, command: LeadForRepair) -> list[PartitionChangeR
         return []
     if command.broker_id not in partition.isr or not view.is_active(command.broker_id):
         return []
-    change, rules = Change(partition.isr, leader=command.broker_id), view.rules(topic.name)
+    change = Change(partition.isr, leader=command.broker_id)
+    rules = view.rules(topic.name)
     record = change_partition(topic.topic_id, command.partition, partition, change, rules, brokers_of(view))
     return [] if record is None else [record]

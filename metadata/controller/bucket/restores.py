@@ -132,7 +132,8 @@ def _has_own(image: MetadataImage, record: MetadataRecord) -> bool:
 def _restore_one(
     view: View, command: RestoreOneTopic, topics: Topics
 ) -> Generator[_Records, View, tuple[View, _Records]]:
-    source, topic = command.source, command.topic
+    source = command.source
+    topic = command.topic
     view, (replicas,) = yield from topics.place(view, [_size(view, topic)])
     image = view.image
     known = image.topics.get(topic.name)
@@ -191,7 +192,8 @@ def successors(image: MetadataImage, partition: PartitionImage) -> list[int]:
 
 def _hand_over(view: View, command: HandOverUnbuilt) -> _Records:
     """A leader without a log has no records beyond the catalog, so every replica is in sync."""
-    topic, number = view.image.topics.by_id.get(command.topic_id), command.partition
+    topic = view.image.topics.by_id.get(command.topic_id)
+    number = command.partition
     partition = None if topic is None else topic.partition(number)
     if topic is None or partition is None or partition.partition_epoch != command.partition_epoch:
         return ()

@@ -55,7 +55,8 @@ def move_target(image: MetadataImage) -> str:
 
 def check_move(image: MetadataImage, url: str) -> None:
     """Raise KafkaError(INVALID_CONFIG) if the change to `url` would part a topic from its records."""
-    bucket, topic = image.bucket, dependent_topic(image)
+    bucket = image.bucket
+    topic = dependent_topic(image)
     if plain_url(url) == bucket.url or topic is None:
         return
     restoring = next((other.name for other, _ in image.topics.restored()), None)

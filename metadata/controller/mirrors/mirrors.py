@@ -68,7 +68,8 @@ def decide_mirrors(
 
 def saved_mirror(image: MetadataImage, cluster_id: str, command: SaveMirror) -> MirrorRecord:
     """The mirror after the command. Raises KafkaError(INVALID_REQUEST)."""
-    name, known = command.mirror, image.mirrors.get(command.mirror)
+    name = command.mirror
+    known = image.mirrors.get(command.mirror)
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}", name):
         raise refusal("A mirror's name may have up to 100 letters, digits, dots, dashes and underscores.")
     _check_settings(command.settings)

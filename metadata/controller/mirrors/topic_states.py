@@ -197,7 +197,8 @@ def _with_failures(
     image: MetadataImage, state: MirroredTopicRecord, reports: Sequence[PartitionReport]
 ) -> MirroredTopicRecord:
     """From level 12 on, missed tombstones are only noted, and the partition goes on."""
-    failures, missed = dict(state.failures), set(state.missed_tombstones)
+    failures = dict(state.failures)
+    missed = set(state.missed_tombstones)
     for report in reports:
         if report.failure is ProblemKind.MISSED_TOMBSTONES and allows(image, Level.CHECKED_BACKUPS):
             missed.add(report.partition)
@@ -212,7 +213,9 @@ def _with_stop_offsets(
     image: MetadataImage, state: MirroredTopicRecord, reports: Sequence[PartitionReport]
 ) -> MirroredTopicRecord:
     """The topic is promoted with the stop offset of its last partition."""
-    offsets, starts, ends = dict(state.stop_offsets), dict(state.stop_starts), dict(state.stop_ends)
+    offsets = dict(state.stop_offsets)
+    starts = dict(state.stop_starts)
+    ends = dict(state.stop_ends)
     for report in reports:
         if report.stop_offset is not None:
             offsets[report.partition] = report.stop_offset

@@ -79,7 +79,8 @@ class _TopicSync:
 
     def run(self) -> Generator[_Records, View]:
         """Raises KafkaError."""
-        source, image = self._source, self.view.image
+        source = self._source
+        image = self.view.image
         self._check_running()
         topic = image.topics.get(source.name)
         if topic is None:

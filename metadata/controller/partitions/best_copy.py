@@ -44,7 +44,8 @@ def best_log(partition: PartitionImage, logs: Mapping[int, LogEnd]) -> int:
     """
     leader, *others = logs
     for other in others:
-        best, log = logs[leader], logs[other]
+        best = logs[leader]
+        log = logs[other]
         if log.is_ahead_of(best) and (
             other in partition.unclean_elr
             or log.shares(best, best.end_offset)

@@ -52,7 +52,8 @@ class LinkReports:
 
     def note(self, view: View, heartbeat: BrokerHeartbeat) -> list[int]:
         """Take a heartbeat. Returns the ids of the brokers whose reports are due for `route_around`."""
-        sender, epoch = heartbeat.broker_id, heartbeat.broker_epoch
+        sender = heartbeat.broker_id
+        epoch = heartbeat.broker_epoch
         self._note_heard(sender, epoch)
         if not (heartbeat.unreachable or self._waiting or epoch in self.confirmed):
             return []
@@ -78,7 +79,8 @@ class LinkReports:
             self._confirm(broker_id, frozenset())
             self._waiting.pop(broker_id, None)
             self._ids.pop(earlier, None)
-        self._epochs[broker_id], self._ids[epoch] = epoch, broker_id
+        self._epochs[broker_id] = epoch
+        self._ids[epoch] = broker_id
 
     def _unfenced(self, view: View, epochs: Iterable[int]) -> frozenset[int]:
         """Those of the epochs that belong to unfenced brokers."""

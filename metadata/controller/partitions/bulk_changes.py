@@ -58,7 +58,8 @@ class BulkChanges:
 
     def change(self, topic: TopicImage, number: int) -> None:
         """Change a partition of the image."""
-        partition, rules = topic.partitions[number], self._view.rules(topic.name)
+        partition = topic.partitions[number]
+        rules = self._view.rules(topic.name)
         self.effort += 1
         if topic.name not in self._topics:
             self._topics.add(topic.name)
@@ -67,7 +68,8 @@ class BulkChanges:
         try:
             same = self._seen[identity]
         except KeyError:
-            same = self._seen[identity] = self._like_others(partition, rules)
+            same = self._like_others(partition, rules)
+            self._seen[identity] = same
         if same is not None:
             same.add(topic.topic_id, number)
             self.changed += 1

@@ -43,9 +43,8 @@ def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterP
         after = before
         if record is not None:
             records.append(record)
-            after = changed[item.topic_id, item.partition] = changed_partition(
-                before, record, view.image.leader_epoch_floor
-            )
+            after = changed_partition(before, record, view.image.leader_epoch_floor)
+            changed[item.topic_id, item.partition] = after
             if after.leader != command.broker_id:
                 error = ErrorCode.NEW_LEADER_ELECTED
         results.append(_result(item, error, after))

@@ -24,10 +24,12 @@ def note_log_dirs(view: View, command: BrokerHeartbeat) -> Generator[Sequence[Me
     The directories change only after all of their replicas. A replica that leaves the ISR is tied to its
     broker's working directories, which must still include the directory of that replica.
     """
-    report, broker_id = command.log_dirs_report, command.broker_id
+    report = command.log_dirs_report
+    broker_id = command.broker_id
     if report is None or not allows(view.image, Level.SELF_MANAGEMENT) or not _is_current(view, command):
         return view
-    changes, is_complete = _going_offline(view, broker_id), True
+    changes = _going_offline(view, broker_id)
+    is_complete = True
     for replica in dict.fromkeys(report.offline_replicas):
         if changes.is_full:
             view = yield changes.records()

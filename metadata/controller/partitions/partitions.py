@@ -85,7 +85,8 @@ def _held_by(view: View, brokers: frozenset[int], *, lost: bool) -> Pick:
     After a metadata restore, also select partitions whose leader epoch does not exceed the epoch in the
     broker's log.
     """
-    apart, floor = brokers.isdisjoint, view.image.leader_epoch_floor
+    apart = brokers.isdisjoint
+    floor = view.image.leader_epoch_floor
     if not lost and not floor:
         return lambda partitions: [number for number, each in enumerate(partitions) if not apart(each.isr)]
     return lambda partitions: [
@@ -250,16 +251,19 @@ def _elect(
     if topic is None or partition is None:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     if kind is ElectionType.PREFERRED:
-        needed, election = partition.leader != partition.preferred_leader, Election.PREFERRED
+        needed = partition.leader != partition.preferred_leader
+        election = Election.PREFERRED
         unavailable = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
     else:
-        needed, election = not partition.has_leader, Election.FORCED
+        needed = not partition.has_leader
+        election = Election.FORCED
         unavailable = ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
     if not needed:
         return ErrorCode.ELECTION_NOT_NEEDED
     if election is Election.PREFERRED and not is_reached_by_replicas(view, partition, partition.replicas[0]):
         return unavailable
-    change, rules = Change(partition.isr, election), view.rules(topic.name)
+    change = Change(partition.isr, election)
+    rules = view.rules(topic.name)
     if election is Election.FORCED and rules.compares_logs:
         best_log = copies.best_so_far(view, (topic.topic_id, wanted.partition), partition)
         change = Change(partition.isr, election, best_log=best_log)

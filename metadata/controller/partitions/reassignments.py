@@ -100,7 +100,8 @@ def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> Partitio
     """Restore the original replicas."""
     if not present.in_progress:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "No partition reassignment is in progress.")
-    partition, originals = entry.partition, present.original
+    partition = entry.partition
+    originals = present.original
     copies = with_copies(partition.former_isr, partition.replicas, brokers_of(view))
     complete = {*partition.isr, *partition.elr} or set(copies[:1])
     unclean = view.rules(entry.topic.name).unclean

@@ -47,7 +47,8 @@ def towards(partition: PartitionImage, target: tuple[int, ...], brokers: Registe
     An incomplete replica beside a removing replica on its machine is removed at once: a cancellation would
     restore both.
     """
-    present, doubled = assignment_of(partition), machines_of(brokers, partition.removing)
+    present = assignment_of(partition)
+    doubled = machines_of(brokers, partition.removing)
     incomplete = _without(present.adding, partition.isr + partition.elr)
     unfinished = (each for each in incomplete if machine_of(brokers, each) in doubled)
     removing = tuple(sorted(set(present.replicas).difference(target, unfinished)))
@@ -77,7 +78,9 @@ def settled(
     If a remaining replica is down, completion must not remove more in-sync replicas than were added. It must
     also leave `min_isr` replicas in sync.
     """
-    adding, target, in_sync = assignment.adding, assignment.target, _without(isr, assignment.removing)
+    adding = assignment.adding
+    target = assignment.target
+    in_sync = _without(isr, assignment.removing)
     if not assignment.in_progress or not in_sync or not set(adding) <= set(in_sync):
         return assignment, isr
     if len(in_sync) < len(target) and (len(in_sync) < min_isr or len(isr) - len(in_sync) > len(adding)):

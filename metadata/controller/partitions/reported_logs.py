@@ -64,7 +64,8 @@ def note_missing_logs(
     """
     if command.logs is None:
         return view
-    broker_id, working = command.broker_id, command.log_dirs
+    broker_id = command.broker_id
+    working = command.log_dirs
     known = (*working, *offline_directories(previous, command))
     listed = {
         directory: {digests[start : start + _DIGEST_BYTES] for start in range(0, len(digests), _DIGEST_BYTES)}
@@ -75,7 +76,8 @@ def note_missing_logs(
         partition = _with_offline(topic.partitions[number], broker_id, is_offline=False)
         if member is None:
             return partition
-        digest, tied = log_digest(topic.topic_id, number), member.log_dirs
+        digest = log_digest(topic.topic_id, number)
+        tied = member.log_dirs
         showing = [directory for directory, digests in listed.items() if digest in digests]
         if has_directories(tied, working):
             if not showing:

@@ -65,7 +65,8 @@ def delete_acls(view: View, command: DeleteAcls) -> DecisionSteps[AclsReply]:
     """Delete the ACLs that match the filters when the command arrives. Too many matches delete nothing."""
     acls = view.image.acls
     results: list[AclResult] = []
-    comparisons = matches = 0
+    comparisons = 0
+    matches = 0
     for number, wanted in enumerate(command.filters):
         if step_is_full(number):
             view = yield ()
@@ -98,7 +99,9 @@ def _commit(
 
 
 def _validated(creation: AclCreation) -> Acl:
-    name, principal, host = creation.resource_name, creation.principal, creation.host
+    name = creation.resource_name
+    principal = creation.principal
+    host = creation.host
     try:
         acl = Acl.from_codes(*creation)
     except ValueError as error:

@@ -18,7 +18,8 @@ from metadata.image import MetadataImage, quota_entity
 from metadata.quotas.rules import CLIENT_ID, IP, USER
 from metadata.records import ClientQuotaRecord, QuotaEntityPart
 
-_LONG, _INT = 2**63 - 1, 2**31 - 1
+_LONG = 2**63 - 1
+_INT = 2**31 - 1
 _CLIENT_KEYS: Final[Mapping[str, int | None]] = {
     "producer_byte_rate": _LONG,
     "consumer_byte_rate": _LONG,
@@ -38,7 +39,8 @@ def alter_quotas(view: View, command: AlterClientQuotas) -> DecisionSteps[AlterC
     for entry in command.entries:
         if items >= ITEMS_PER_STEP:
             view = yield () if command.validate_only else records
-            records, items = [], 0
+            records = []
+            items = 0
         items += max(1, len(entry.entity), len(entry.ops))
         entity = quota_entity(entry.entity)
         try:

@@ -113,7 +113,8 @@ def alter_configs(
     for resource in command.resources:
         if items >= ITEMS_PER_STEP:
             view = yield with_cleared_elrs(view, configs)
-            configs, items = [], 0
+            configs = []
+            items = 0
         items += 1 + config_items(alteration.value for alteration in resource.ops)
         try:
             _check_once(counts, resource)
@@ -297,7 +298,8 @@ def _target(view: View, resource: AlterConfigsResource, controllers: Collection[
 
 def _apply(view: View, target: ConfigResource, alteration: ConfigAlteration, values: dict[str, str]) -> None:
     """Make one change in `values`."""
-    name, text = alteration.name, alteration.value
+    name = alteration.name
+    text = alteration.value
     try:
         op = AlterConfigOp(alteration.op)
     except ValueError:

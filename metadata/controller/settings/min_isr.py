@@ -28,7 +28,8 @@ def count_outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> int:
 
 def _outdated(view: View, configs: Sequence[ConfigRecord]) -> Iterator[TopicPartitions]:
     """The partitions that have an ELR, and enough in-sync replicas once `configs` apply."""
-    topics, overrides = view.image.topics, view.image.configs.topic
+    topics = view.image.topics
+    overrides = view.image.configs.topic
     for record in configs:
         if record.name != MIN_ISR:
             continue

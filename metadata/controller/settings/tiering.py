@@ -73,11 +73,12 @@ def check_untiered(view: View, topic: str, overrides: Mapping[str, str]) -> None
 
 
 def _check_limits(unit: str, layers: ConfigLayers) -> None:
-    names = whole_key, local_key, lag_key = (
+    names = (
         f"retention.{unit}",
         f"local.retention.{unit}",
         f"remote.copy.lag.{unit}",
     )
+    whole_key, local_key, lag_key = names
     whole, local, lag = (_number(name, layers) for name in names)
     if local == TOPIC_KEYS[local_key].default:
         local = whole

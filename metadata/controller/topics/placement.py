@@ -49,7 +49,9 @@ class BrokerPool:
 
     def check(self, factor: int) -> None:
         """Raise KafkaError(INVALID_REPLICATION_FACTOR) if the brokers cannot satisfy the factor."""
-        problem, brokers, machines = "", len(self.machines), self._machine_count
+        problem = ""
+        brokers = len(self.machines)
+        machines = self._machine_count
         if machines < factor and machines < brokers:
             problem = (
                 f"The target replication factor of {factor} cannot be reached because the {brokers} brokers "
@@ -81,7 +83,8 @@ class _Ranking:
     def add(self, broker: int, in_topic: int = 1, total: int = 1) -> None:
         """Raise a broker's counts. Brokers outside the ranking are ignored."""
         if (old := self._keys.get(broker)) is not None:
-            new = self._keys[broker] = old[0] + in_topic, old[1] + total, self._random.getrandbits(30), broker
+            new = old[0] + in_topic, old[1] + total, self._random.getrandbits(30), broker
+            self._keys[broker] = new
             del self.order[bisect_left(self.order, old)]
             insort(self.order, new)
             self.in_topic[broker] = new[0]
@@ -134,7 +137,8 @@ class Placement:
 
     def _count(self, partitions: Iterable[ReplicaIds], times: int, *, is_new: bool) -> Generator[int]:
         """Count partitions of the topic. The totals already include those that are not new."""
-        led, held = Counter[int](), Counter[int]()
+        led = Counter[int]()
+        held = Counter[int]()
         for replicas in partitions:
             led[replicas[0]] += times
             for broker in replicas:
@@ -175,7 +179,8 @@ class Placement:
         if in_rack and self._held_by_inactive.order:
             inactive, in_its_rack = self._best(self._held_by_inactive, chosen)
             if in_its_rack < in_rack:
-                ranking, broker = self._held_by_inactive, inactive
+                ranking = self._held_by_inactive
+                broker = inactive
         assert broker is not None, "the pool has checked that it has enough machines"
         ranking.add(broker)
         return broker
@@ -185,15 +190,19 @@ class Placement:
 
         Also returns the partition's replicas in that rack. Without a broker, the count exceeds every other.
         """
-        racks, machines = self._pool.racks, self._pool.machines
-        used, taken = [racks[each] for each in chosen], [machines[each] for each in chosen]
+        racks = self._pool.racks
+        machines = self._pool.machines
+        used = [racks[each] for each in chosen]
+        taken = [machines[each] for each in chosen]
         has_unused_rack = len({*used}) < self._pool.active_racks or ranking is not self._held
         least_possible = 0 if has_unused_rack else min(map(used.count, used))
-        best, least = None, len(chosen) + 1
+        best = None
+        least = len(chosen) + 1
         for *_, broker in ranking.order:
             self._searched += 1
             if (in_rack := used.count(racks[broker])) < least and machines[broker] not in taken:
-                best, least = broker, in_rack
+                best = broker
+                least = in_rack
                 if least == least_possible:
                     break
         return best, least
@@ -203,7 +212,9 @@ class Placement:
 
         A broker cannot follow where it leads, so the leaders of the last partitions may have missed a turn.
         """
-        racks, machines, held = self._pool.racks, self._pool.machines, self._held
+        racks = self._pool.racks
+        machines = self._pool.machines
+        held = self._held
         for chosen in partitions:
             if held.order[-1][0] - held.in_topic[light] < 2:
                 return
@@ -237,5 +248,6 @@ class Placement:
 
 def _is_even(block: Sequence[ReplicaIds], brokers: int) -> bool:
     """Whether all brokers got the same number of replicas and of leaderships."""
-    held, led = Counter(chain.from_iterable(block)), Counter([replicas[0] for replicas in block])
+    held = Counter(chain.from_iterable(block))
+    led = Counter([replicas[0] for replicas in block])
     return len(held) == len(led) == brokers and len({*held.values()}) == len({*led.values()}) == 1

@@ -34,7 +34,8 @@ class _Brokers:
     """The registered brokers of a view, sorted by whether they take new replicas."""
 
     def __init__(self, view: View) -> None:
-        self._registered, self._drains = view.image.brokers, view.image.autopilot.drains
+        self._registered = view.image.brokers
+        self._drains = view.image.autopilot.drains
         self._leaving = frozenset(view.leaving)
         self.pool = BrokerPool(view.brokers_for_new_replicas())
         self._excluded = [each for key, each in self._registered.items() if key not in self.pool.machines]
@@ -73,7 +74,8 @@ class Placer:
 
         None gets no placement, and neither does an invalid replication factor; `confirm` raises that error.
         """
-        steps, worked = self._place(view, wanted), 0
+        steps = self._place(view, wanted)
+        worked = 0
         while not isinstance(cost := advance(steps), Done):
             worked += cost
             if worked > _STEP_MICROSECONDS:

@@ -157,7 +157,8 @@ class Additions:
             )
         # A broker may have a log of this partition that restored metadata do not know of.
         epoch = max(self.view.image.leader_epoch_floor, self._lowest_epoch)
-        image = self._images[replicas] = PartitionImage(replicas, isr, isr[0], epoch, 0)
+        image = PartitionImage(replicas, isr, isr[0], epoch, 0)
+        self._images[replicas] = image
         return image
 
     def records(self) -> list[MetadataRecord]:
@@ -319,7 +320,8 @@ class Topics:
         charges: MutationCharges,
     ) -> None:
         present = _check_growth(view, topic)
-        count, factor = len(present.partitions), _target_factor(present)
+        count = len(present.partitions)
+        factor = _target_factor(present)
         missing = topic.count - count
         if topic.assignments is not None:
             replicas = [assignment.broker_ids for assignment in topic.assignments]
@@ -447,7 +449,9 @@ def _added(view: View, topic: NewPartitions) -> Wanted | None:
 
 def _size(view: View, topic: NewTopic) -> tuple[int, int]:
     """A new topic's partition count and replication factor."""
-    config, count, factor = view.config, topic.num_partitions, topic.replication_factor
+    config = view.config
+    count = topic.num_partitions
+    factor = topic.replication_factor
     return (
         config.num_partitions if count == -1 else count,
         default_factor(view) if factor == -1 else factor,

@@ -158,7 +158,8 @@ def test_the_manuals_sample_gives_a_user_who_can_log_in_and_write(
         .replace("shop", "@")
         .replace("'*'", "@")
     )
-    admin, shop = secured.flags("admin"), secured.flags(name)
+    admin = secured.flags("admin")
+    shop = secured.flags(name)
     assert "needs a password" in offline_cli("apply", file, *admin).stderr
     monkeypatch.setenv("PASSWORD_SHOP", secured.password(name))
     assert secured.password(name) not in "".join(offline_cli("apply --execute -o json", file, *admin)[1:])
@@ -180,7 +181,9 @@ def test_the_manuals_sample_gives_a_user_who_can_log_in_and_write(
 
 @pytest.mark.cluster
 def test_nobody_locks_themselves_out_unawares(offline_cli, secured, saved, name) -> None:
-    admin, own, lost = secured.flags("admin"), secured.flags(name), "loses the permission to change ACLs"
+    admin = secured.flags("admin")
+    own = secured.flags(name)
+    lost = "loses the permission to change ACLs"
     offline_cli(f"users set {name} --mechanism SCRAM-SHA-256", *admin, input=secured.password(name))
     offline_cli(f"acls create --principal {name} --operation all --cluster", *admin)
     try:

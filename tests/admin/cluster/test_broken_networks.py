@@ -14,7 +14,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 def test_the_broken_path_is_named_and_no_unclean_election_is_suggested(offline_cli):
     with Cluster(brokers=3) as cluster:
         topic = cluster.topic(partitions=3)
-        broker, addresses = cluster.leader(topic), cluster.bootstrap_servers
+        broker = cluster.leader(topic)
+        addresses = cluster.bootstrap_servers
 
         def overview(address: str = addresses) -> dict:
             return offline_cli.json("cluster --timeout 3 -b", address, status=None)

@@ -40,7 +40,8 @@ def test_the_symptoms_and_the_doctor_have_the_numbers_of_the_totals():
 
 def test_an_untrusted_broker_has_one_remedy_with_the_key_of_the_file():
     refusal = ssl.SSLCertVerificationError()
-    refusal.verify_code, refusal.verify_message = 20, "unable to get local issuer certificate"
+    refusal.verify_code = 20
+    refusal.verify_message = "unable to get local issuer certificate"
     reason = _unknown(handshake_failure(refusal, "b3:9092")).reason
     symptoms = overview_of(survey(unreachable={3: reason})).symptoms
     (text,) = (each.text for each in symptoms if each.text.startswith("broker 3"))
@@ -69,7 +70,8 @@ def test_the_topics_of_users_come_first_and_an_internal_topic_takes_one_line():
 
 
 def test_a_cluster_with_a_full_disk_is_not_healthy():
-    healthy, marks = overview_of(survey(topics=orders())), NodeMarks(full_disks={1: 0, 2: 1})
+    healthy = overview_of(survey(topics=orders()))
+    marks = NodeMarks(full_disks={1: 0, 2: 1})
     full = with_marks(healthy, marks)
     assert (healthy.health_text, full.health_text) == ("healthy", "partly unavailable")
     assert [each.text.partition(":")[0] for each in full.symptoms] == ["broker 2 has 1 full disk"]

@@ -379,13 +379,15 @@ def test_a_leader_that_cannot_lead_is_named():
 
 
 def test_a_broker_that_a_repair_may_wait_for_is_named():
-    (waiting,), (answered,) = apply_rules(damage(BARRED, SHORT)), apply_rules(damage(BARRED, SHORT, INTACT))
+    (waiting,) = apply_rules(damage(BARRED, SHORT))
+    (answered,) = apply_rules(damage(BARRED, SHORT, INTACT))
     assert ["Broker 3 did not answer" in each.summary for each in (waiting, answered)] == [True, False]
 
 
 def test_a_range_that_no_replica_can_repair_is_lost_although_others_have_its_offsets():
     """As in a compacted topic whose replicas are damaged in different places."""
-    name, partition = DAMAGED.replica, orders()[0].partitions[0]
+    name = DAMAGED.replica
+    partition = orders()[0].partitions[0]
     elsewhere = ReplicaDamage(name, DAMAGED.end_offset, (DamagedRange(0, 1),))
 
     def lost(*others, is_refused):

@@ -73,7 +73,8 @@ async def test_waits_for_memory_are_overload_although_the_loop_is_idle(caplog) -
 
 
 async def test_the_cleaner_is_behind_only_while_its_backlog_lasts() -> None:
-    backlog, behind = 0, []
+    backlog = 0
+    behind = []
     monitor = LoadMonitor(lambda: backlog, (), lambda: 0)
     for minute in range(60):
         backlog = 0 if minute in (20, 53) else FULL_BACKLOG_BYTES

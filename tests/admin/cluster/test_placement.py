@@ -112,7 +112,8 @@ def test_a_new_broker_gets_its_share_of_each_topic_and_of_the_leaders():
 
 
 def test_a_dead_broker_keeps_its_replica_unless_the_factor_shrinks():
-    partitions, racks = [PlacedPartition("t", 0, (9, 1))], dict.fromkeys((1, 2))
+    partitions = [PlacedPartition("t", 0, (9, 1))]
+    racks = dict.fromkeys((1, 2))
     assert place_replicas(partitions, racks, PlacementGoal(Balance.COUNT)) == [(9, 1)]
     assert place_replicas(partitions, racks, PlacementGoal(replication_factor=1)) == [(1,)]
 

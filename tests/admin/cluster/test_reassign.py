@@ -46,7 +46,9 @@ async def heavy(cli, target, name) -> AsyncIterator[str]:
 def test_a_saved_plan_is_applied_and_rolled_back(cli, name, tmp_path):
     cli("topics create -p 3 --replication-factor 3", name)
     cli("reassign apply -", input=plan_for(name, [1, 2], [2, 3], [3, 1]))
-    before, plan, undo = layout(cli, name), tmp_path / "plan.json", tmp_path / "undo.json"
+    before = layout(cli, name)
+    plan = tmp_path / "plan.json"
+    undo = tmp_path / "undo.json"
     assert "2 new replicas" in cli("reassign plan --drain 3 --topic", name, "--save", plan).stdout
     cli("reassign apply --dry-run", plan, "--rollback", undo)
     assert layout(cli, name) == before
@@ -96,7 +98,8 @@ def test_a_plan_moves_replicas_to_its_log_directories(offline_cli, tmp_path, mon
         monkeypatch.setenv("KRAFT_BOOTSTRAP", stage.plan.bootstrap)
         monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
         stage.prepare("a broker with two disks")
-        first, second = stage.addresses["/mnt/disk1"], stage.addresses["/mnt/disk2"]
+        first = stage.addresses["/mnt/disk1"]
+        second = stage.addresses["/mnt/disk2"]
         apply("/missing", status=1)
         apply(first, "--no-wait", status=2)
         assert home() == ""

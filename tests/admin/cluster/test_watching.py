@@ -44,7 +44,8 @@ def test_a_gap_a_truncation_or_a_recreated_topic_makes_no_spike():
 
 
 def test_partitions_that_were_not_measured_give_no_rate_or_a_bound():
-    traffic, topics = TrafficSeries(), [*orders(), replace(orders()[0], name="silent", topic_id=b"s")]
+    traffic = TrafficSeries()
+    topics = [*orders(), replace(orders()[0], name="silent", topic_id=b"s")]
     unsized = TopicMeasures(ends={("orders", 0): 20})
     for now, each in enumerate([measures(10), unsized, TopicMeasures()]):
         traffic.take_topics(topics, each, now, now)
@@ -54,7 +55,8 @@ def test_partitions_that_were_not_measured_give_no_rate_or_a_bound():
 
 
 def test_histories_are_bounded_and_outlast_only_an_incomplete_list():
-    traffic, group = TrafficSeries(), GroupDetails("g", "classic", "Empty", 1, lag=7)
+    traffic = TrafficSeries()
+    group = GroupDetails("g", "classic", "Empty", 1, lag=7)
     for now in range(MAX_POINTS + 5):
         traffic.take_topics(orders(), measures(now), now, now)
         traffic.take_groups(GroupList((group,)), now)

@@ -203,7 +203,8 @@ class StoreWithClock(SessionStore):
 
 async def test_sessions_are_bounded_in_time(secured) -> None:
     async with aclosing(StoreWithClock(secured)) as store:
-        idle, busy = await store.cookie_of("reader"), await store.cookie_of("reader")
+        idle = await store.cookie_of("reader")
+        busy = await store.cookie_of("reader")
         ends_at = store.now + sessions.LIFE_SECONDS
         while store.now + sessions.IDLE_SECONDS - 1 < ends_at:
             store.now += sessions.IDLE_SECONDS - 1
@@ -226,7 +227,8 @@ async def test_sessions_are_bounded_in_number_at_the_cost_of_the_greediest_user(
 async def test_a_failure_delays_its_address_even_if_the_caller_leaves(monkeypatch) -> None:
     monkeypatch.setattr(attempts, "FAILURE_DELAY", 3600.0)
     monkeypatch.setattr(attempts, "MAX_WAITING", 2)
-    gate, failed = LoginAttempts[str](), asyncio.Event()
+    gate = LoginAttempts[str]()
+    failed = asyncio.Event()
 
     async def wrong() -> str:
         failed.set()
@@ -302,7 +304,8 @@ async def test_a_nodes_console_needs_a_login(secured, name, role: str) -> None:
 
 
 async def test_a_node_with_only_mutual_tls_closes_its_console(tmp_path: Path) -> None:
-    authority, store = make_authority("test", Validity.days(1)), tmp_path / "node.pem"
+    authority = make_authority("test", Validity.days(1))
+    store = tmp_path / "node.pem"
     store.write_text(issue_node(authority, "node", LOOPBACK, Validity.days(1)).pem, encoding="ascii")
     settings = {
         "listener.security.protocol.map": "PLAINTEXT:SSL",

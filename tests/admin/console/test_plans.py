@@ -93,7 +93,8 @@ def test_an_unused_plan_expires() -> None:
 
 
 async def test_running_plans_are_limited_and_outlast_their_callers_and_newer_plans() -> None:
-    store, finish = PlanStore(lambda: 0.0), asyncio.Event()
+    store = PlanStore(lambda: 0.0)
+    finish = asyncio.Event()
     *running, unused = (store.keep("alice", (), finish.wait) for _ in range(MAX_RUNNING_PLANS + 1))
     for plan_id in running:
         caller = asyncio.create_task(store.apply(store.find(plan_id, "alice")))

@@ -59,7 +59,8 @@ async def test_10_move_a_topic_off_a_broker_without_losing_records(newcomer, tar
 
 
 async def test_11_purge_old_records(newcomer, target, orders):
-    trail, line = "truncate > oldest records", f"topics truncate {orders} --before 2025-01-01T12:58Z"
+    trail = "truncate > oldest records"
+    line = f"topics truncate {orders} --before 2025-01-01T12:58Z"
     assert "--execute to delete at most 58 records" in (await newcomer.types(trail, line)).stderr
     assert sum(map(len, await stored(target, orders))) == 60
     await newcomer.types(trail, f"{line} --execute")

@@ -32,7 +32,8 @@ async def test_20_skip_a_message_that_crashes_its_consumer(newcomer, target, ord
 
 
 async def test_21_rewind_a_group_to_the_time_of_a_bad_release(newcomer, target, billing):
-    trail, line = "reset offsets > again", f"groups reset {billing} --to 2025-01-01T12:05Z"
+    trail = "reset offsets > again"
+    line = f"groups reset {billing} --to 2025-01-01T12:05Z"
     assert "15 offsets to read again" in (await newcomer.types(trail, line)).stdout
     assert (await describe_group(target, billing)).lag == 40
     await newcomer.types(trail, f"{line} --execute")

@@ -145,7 +145,8 @@ async def test_topics_are_managed_through_a_forwarded_port(
     offline_cli: CommandRunner, tmp_path: Path
 ) -> None:
     """The advertised address leads nowhere, as from outside a container."""
-    plan, nowhere = plan_cluster(1, 1, tmp_path), f"127.0.0.1:{reserve_port()}"
+    plan = plan_cluster(1, 1, tmp_path)
+    nowhere = f"127.0.0.1:{reserve_port()}"
     topics = f"-b {plan.bootstrap} --timeout {PATIENCE} topics"
 
     async def is_listed() -> bool:

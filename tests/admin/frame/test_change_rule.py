@@ -103,10 +103,8 @@ def test_no_command_changes_anything_in_a_preview_or_after_a_no() -> None:
             if command not in CHANGING:
                 continue
             seen.add(command)
-            bare, before = (
-                [each for each in words if each not in ("--dry-run", "--execute")],
-                asyncio.run(state()),
-            )
+            bare = [each for each in words if each not in ("--dry-run", "--execute")]
+            before = asyncio.run(state())
             previewing = seated()
             status, errors = outcome([*bare, "--dry-run"], previewing)
             assert (status, "[y/N]" in errors) == (0, False), (words, errors)
@@ -186,7 +184,8 @@ def test_patterns_spare_the_names_of_tools_and_yield_to_a_name() -> None:
 
 
 def test_topics_are_changed_by_pattern(cli, name) -> None:
-    both, pattern = [f"{name}-a", f"{name}-b"], f"{name}-?"
+    both = [f"{name}-a", f"{name}-b"]
+    pattern = f"{name}-?"
     cli("topics create", both[0], "not a name", status=1)
     assert [each["name"] for each in cli.json("topics create -p 1 -r 1", *both)] == both
     assert cli("topics describe -o name", pattern).rows == cli("topics describe -o name", *both).rows == both
@@ -210,7 +209,8 @@ def test_topics_are_changed_by_pattern(cli, name) -> None:
 
 
 def test_groups_users_and_quotas_are_changed_by_pattern(cli, name) -> None:
-    both, pattern = [f"{name}-a", f"{name}-b"], f"{name}-*"
+    both = [f"{name}-a", f"{name}-b"]
+    pattern = f"{name}-*"
     cli("topics create -p 1", *both)
     for each in both:
         cli("groups reset --to 0 --execute --topic", f"{pattern}:0", each)

@@ -51,7 +51,8 @@ async def proxy(
     offline_cli: CommandRunner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[LosingProxy]:
     plan = plan_cluster(1, 1, tmp_path)
-    losing, relays = LosingProxy(plan.nodes[0].kafka_port), []
+    losing = LosingProxy(plan.nodes[0].kafka_port)
+    relays = []
     server = await asyncio.start_server(
         lambda *streams: relays.append(asyncio.create_task(losing.relay(*streams))), HOST, 0
     )

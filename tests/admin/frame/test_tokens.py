@@ -59,7 +59,8 @@ async def provider(secured, tmp_path) -> AsyncIterator[str]:
     async def moved(_: web.Request) -> web.Response:
         raise web.HTTPTemporaryRedirect("https://localhost/token")
 
-    authority, context = make_authority("provider", Validity.days(1)), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority = make_authority("provider", Validity.days(1))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     for name, pem in (
         ("provider", authority.certificate_pem),
         ("key", issue_node(authority, "p", LOOPBACK, Validity.days(1)).pem),
@@ -147,7 +148,8 @@ def test_a_command_that_never_ends_is_ended(offline_cli, secured) -> None:
 
 
 def test_a_file_cannot_bring_a_command(offline_cli, secured, tmp_path) -> None:
-    path, trace = tmp_path / "foreign.properties", tmp_path / "ran"
+    path = tmp_path / "foreign.properties"
+    trace = tmp_path / "ran"
     path.write_text(f"sasl.mechanism=OAUTHBEARER\n{TOKEN_COMMAND}=touch {trace}\n", encoding="utf-8")
     offline_cli("users list --command-config", path, *secured.flags(), status=2)
     assert TOKEN_COMMAND in offline_cli("context import", path, "-b", secured.nodes.plan.bootstrap).stderr

@@ -39,7 +39,8 @@ def hosted(tmp_path_factory):
 @pytest.fixture
 def tls(tmp_path):
     """A stand-in's context. Its authority is `ca.pem` in `tmp_path`."""
-    authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority = trustme.CA()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1", "localhost").configure_cert(tls)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     return tls

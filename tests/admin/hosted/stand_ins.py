@@ -68,7 +68,9 @@ class Service:
         """Change the node's response to ApiVersions, Metadata or DescribeConfigs."""
         if key == ApiKey.API_VERSIONS:
             response.api_keys = [each for each in response.api_keys if each.api_key in self.versions]
-            response.metadata_id, response.supported_features, response.finalized_features = "", [], []
+            response.metadata_id = ""
+            response.supported_features = []
+            response.finalized_features = []
             for each in response.api_keys:
                 each.max_version = min(each.max_version, self.versions[each.api_key])
 
@@ -180,7 +182,8 @@ class MskProvisioned(Service):
 class MskServerless(Service):
     """Takes signed URLs as tokens, for short sessions, and only a few topic configs."""
 
-    heading, mechanism = "Amazon MSK", "OAUTHBEARER"
+    heading = "Amazon MSK"
+    mechanism = "OAUTHBEARER"
     access_key = "DUMMY"
     _EDITABLE = (
         "cleanup.policy",
@@ -263,7 +266,8 @@ class EventHubs(Service):
         super().edit(key, response)
         if key == ApiKey.METADATA:
             for partition in (each for topic in response.topics for each in topic.partitions):
-                partition.replica_nodes, partition.isr_nodes = [], []
+                partition.replica_nodes = []
+                partition.isr_nodes = []
         elif key == ApiKey.DESCRIBE_CONFIGS:
             for result in response.results:
                 result.configs = [
@@ -274,7 +278,8 @@ class EventHubs(Service):
 class Redpanda(Service):
     """Has SCRAM, and the API versions of late 2024."""
 
-    heading, mechanism = "Redpanda", "SCRAM-SHA-256"
+    heading = "Redpanda"
+    mechanism = "SCRAM-SHA-256"
     versions = _versions(
         "0:7 1:11 2:4 3:8 8:8 9:7 10:3 11:6 12:4 13:4 14:4 15:5 16:4 17:1 18:4 19:6 20:5 21:2 22:3 23:4 24:3 "
         "25:1 26:3 28:3 29:2 30:2 31:2 32:4 33:2 35:2 36:2 37:3 42:2 44:1 45:0 46:0 47:0 48:1 49:1 61:0 65:0 "

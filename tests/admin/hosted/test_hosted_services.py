@@ -129,7 +129,8 @@ async def test_a_mirror_copies_and_renews_its_token(service, settings, topic, ho
 
 @ON_MSK
 async def test_a_broker_signs_no_token_for_an_address_that_is_not_listed(settings, topic, hosted, own):
-    name, alias = topic.name, hosted.bootstrap.replace("127.0.0.1", "localhost")
+    name = topic.name
+    alias = hosted.bootstrap.replace("127.0.0.1", "localhost")
     line = f"mirrors create {name} {name} --source {alias} --source-config {settings} --execute"
     assert "mirror.aws.iam.sources does not list" in (await own(line, status=1)).stderr
 
@@ -142,7 +143,8 @@ async def test_a_first_login_outlasts_credentials_that_are_about_to_expire(
         write_key(aws_credentials, "NEXT")
         return MskServerless.log_in(service, message, earlier)
 
-    service.access_key, service.log_in = "NEXT", log_in
+    service.access_key = "NEXT"
+    service.log_in = log_in
     async with kraft.connect(settings):
         assert service.accepted_keys == {"NEXT"}
 

@@ -239,7 +239,8 @@ async def test_a_command_creates_a_topic_from_a_pod(msk, file_with, offline_cli,
 async def test_a_client_keeps_its_session_name(aws, msk, file_with, request, source, options):
     request.getfixturevalue(source)
     async with kraft.connect(file_with(iam(options))) as k:
-        second, aws.pod_key = int(time.time()), "pod:second"
+        second = int(time.time())
+        aws.pod_key = "pod:second"
         await until(lambda: int(time.time()) > second)
         await k.runtime.cluster.connection(1, "later")
     assert len(aws.requests) > 1
@@ -248,7 +249,9 @@ async def test_a_client_keeps_its_session_name(aws, msk, file_with, request, sou
 
 @pytest.mark.usefixtures("pod_identity", "_fresh_tokens")
 async def test_tasks_keep_their_locks_when_the_principal_changes(aws, msk, file_with, name):
-    msk.lifetimes_ms["pod:first"], runs, may_end = 1000, [], asyncio.Event()
+    msk.lifetimes_ms["pod:first"] = 1000
+    runs = []
+    may_end = asyncio.Event()
 
     async def work(task):
         runs.append(task)
@@ -271,8 +274,10 @@ async def test_tasks_keep_their_locks_when_the_principal_changes(aws, msk, file_
 @pytest.mark.long
 @pytest.mark.usefixtures("pod_identity", "_fresh_tokens")
 async def test_each_task_of_a_busy_worker_runs_once_under_changing_principals(aws, msk, file_with, name):
-    keys, runs = [f"pod:{number}" for number in range(4)], []
-    aws.pod_key, msk.lifetimes_ms = keys[0], dict.fromkeys(keys[:-1], 1000)
+    keys = [f"pod:{number}" for number in range(4)]
+    runs = []
+    aws.pod_key = keys[0]
+    msk.lifetimes_ms = dict.fromkeys(keys[:-1], 1000)
 
     async with kraft.connect(file_with(iam())) as k:
         topic = k.topic(name, value=int)
@@ -301,7 +306,9 @@ async def test_each_task_of_a_busy_worker_runs_once_under_changing_principals(aw
 async def test_a_worker_that_cannot_log_in_uses_the_rest_of_its_login(aws, msk, file_with, name, monkeypatch):
     for share in ("_REPLACE_AFTER", "RENEW_AFTER"):
         monkeypatch.setattr(f"kraft.client.security.session.{share}", 1 / 3600)
-    msk.lifetimes_ms["pod:first"], runs, may_end = 3_600_000, [], asyncio.Event()
+    msk.lifetimes_ms["pod:first"] = 3_600_000
+    runs = []
+    may_end = asyncio.Event()
 
     async def work(task):
         runs.append(task)
@@ -314,7 +321,9 @@ async def test_a_worker_that_cannot_log_in_uses_the_rest_of_its_login(aws, msk, 
         async with topic.queue(name) as queue, asyncio.TaskGroup() as group:
             group.create_task(queue.handle(work, concurrency=1, until_end=True))
             await until(lambda: runs)
-            aws.pod_key, msk.too_many, changed_at = "pod:second", math.inf, time.monotonic()
+            aws.pod_key = "pod:second"
+            msk.too_many = math.inf
+            changed_at = time.monotonic()
             await until(lambda: time.monotonic() > changed_at + 1)  # each login is due for a renewal
             may_end.set()
             await until(lambda: len(runs) == 2)
@@ -325,7 +334,8 @@ async def test_a_worker_that_cannot_log_in_uses_the_rest_of_its_login(aws, msk, 
 
 
 async def test_a_lock_that_ends_with_its_connection_says_so(msk, file_with, name, caplog):
-    runs, may_end = [], asyncio.Event()
+    runs = []
+    may_end = asyncio.Event()
 
     async def work(task):
         runs.append(task)
@@ -350,7 +360,8 @@ async def test_a_request_outlasts_a_change_of_the_principal(aws, msk, file_with,
     async with kraft.connect(file_with(iam())) as k:
         await k.topic(name).create(partitions=1)
         await k.topic(name).send(b"first")
-        aws.pod_key, changed_at = "pod:second", time.monotonic()
+        aws.pod_key = "pod:second"
+        changed_at = time.monotonic()
         await until(lambda: time.monotonic() > changed_at + 1)  # the sessions have expired
         await k.topic(f"{name}.new").create(partitions=1)
         await k.topic(name).send(b"second")
@@ -358,7 +369,8 @@ async def test_a_request_outlasts_a_change_of_the_principal(aws, msk, file_with,
 
 
 async def test_a_worker_that_gets_no_new_connection_renews_its_login(msk, file_with, name):
-    msk.lifetimes_ms["user"], runs = 1000, []
+    msk.lifetimes_ms["user"] = 1000
+    runs = []
     async with kraft.connect(file_with(iam())) as k:
         topic = k.topic(name, value=int)
         await topic.create(partitions=1)

@@ -54,7 +54,8 @@ def test_a_mistake_names_its_line_and_no_secret(entry, message):
 
 
 async def test_a_file_creates_alters_and_deletes_a_mirror(sites, offline_cli):
-    run, entry = offline_cli.run, {"source": sites.source.address, "topics": ["ord*"], "throttle": "1MiB"}
+    run = offline_cli.run
+    entry = {"source": sites.source.address, "topics": ["ord*"], "throttle": "1MiB"}
     text = yaml.safe_dump({"mirrors": {"old": entry}})
     assert (await run("apply -", input=text)).rows[-1] == "Plan: create 1 mirror."
     assert "mirrors" not in (await run("export")).stdout

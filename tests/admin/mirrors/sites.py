@@ -29,7 +29,8 @@ async def two_brokers(directory):
 
 class Site:
     def __init__(self, address, runner):
-        self.address, self.target = address, Target(address, timeout=PATIENCE)
+        self.address = address
+        self.target = Target(address, timeout=PATIENCE)
         self.flags = ["-b", address, f"--timeout={PATIENCE}"]
         self._runner = runner
 

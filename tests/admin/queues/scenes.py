@@ -56,7 +56,8 @@ async def schedule(
     headers: Sequence[tuple[str, bytes]] = (),
 ) -> None:
     """Store delayed records under the given keys, as the SDK does. No relay runs."""
-    runtime, due_ms = target.client.runtime, time.time_ns() // 10**6 + round(hours * HOUR_MS)
+    runtime = target.client.runtime
+    due_ms = time.time_ns() // 10**6 + round(hours * HOUR_MS)
     for name, policy in ((topic, "delete"), (delay_topic(topic), "compact")):
         if not await fetch_topics(target, [name]):
             await create_topic(target, name, partitions=1, configs={"cleanup.policy": policy})

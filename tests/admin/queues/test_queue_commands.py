@@ -149,7 +149,8 @@ async def test_dead_letters_are_shown_and_move_back_once(cli, target, queue):
 async def test_a_replay_reads_bare_dead_letters_from_the_topic_and_removes_only_what_it_has_sent(
     cli, target, queue
 ):
-    dead_letter_topic, other = f"dlq.{queue}", f"{queue}-other"
+    dead_letter_topic = f"dlq.{queue}"
+    other = f"{queue}-other"
     await fill_tasks(target, queue)
     await fill_tasks(target, other, 1)
     await create_queue(target, queue, queue, dead_letter_topic)
@@ -265,7 +266,9 @@ async def test_the_figures_need_describe_on_the_group_and_its_topics(secured, na
 
 @pytest.mark.cluster
 async def test_with_acls_the_user_names_the_topics_of_a_replay(secured, name):
-    dead_letter_topic, added, cli = f"dlq.{name}", f"{name}-added", CommandRunner()
+    dead_letter_topic = f"dlq.{name}"
+    added = f"{name}-added"
+    cli = CommandRunner()
     async with secured.target() as admin:
         for topic in (name, added):
             await fill_tasks(admin, topic, 1)

@@ -68,7 +68,8 @@ async def test_nodes_and_console_serve_the_same_series_once(target, kraft_plan, 
 
 @only_kraft
 async def test_the_api_shows_and_replays_only_what_the_user_may(target, queue):
-    security, dead_letter_topic = Security(), f"dlq.{queue}"
+    security = Security()
+    dead_letter_topic = f"dlq.{queue}"
     async with (
         busy_queue(target, queue),
         console_of(target, writable=True, authenticator=security, authorizer=security) as api,

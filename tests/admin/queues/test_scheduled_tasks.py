@@ -98,7 +98,8 @@ async def test_a_relay_delivers_no_cancelled_task(cli, target, queue):
 
 @only_kraft
 async def test_a_cancellation_spares_a_task_that_has_changed_and_the_reader_has_limits(target, busy):
-    reader, topics = DelayTopics(target), await find_delay_topics(target, None, [busy])
+    reader = DelayTopics(target)
+    topics = await find_delay_topics(target, None, [busy])
     assert "not been read to the end" in (await list_scheduled(reader, topics, TaskChoice(), 9, -1)).gaps[0]
     plan = await plan_cancellation(reader, topics, TaskChoice(frozenset({"django", "old"})))
     await schedule(target, busy, {b"django": b"scheduled anew"})
@@ -177,7 +178,8 @@ async def test_a_topics_depth_covers_its_priorities_and_scheduled_tasks(cli, tar
 
 @only_kraft
 async def test_the_api_shows_and_cancels_only_what_the_user_may(target, busy):
-    security, path = Security(), f"queues/{busy}"
+    security = Security()
+    path = f"queues/{busy}"
     async with console_of(target, writable=True, authenticator=security, authorizer=security) as api:
         api.http.headers["Authorization"] = "alice"
         await until(lambda: api.get(f"{path}/scheduled?search=MAIL"), lambda it: it["count"] == 3)

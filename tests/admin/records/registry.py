@@ -24,7 +24,8 @@ class SubjectRegistry:
     def add(self, subject: str, schema: dict) -> int:
         if schema not in self.schemas:
             self.schemas.append(schema)
-        schema_id, versions = self.schemas.index(schema) + 1, self.subjects.setdefault(subject, {})
+        schema_id = self.schemas.index(schema) + 1
+        versions = self.subjects.setdefault(subject, {})
         if schema_id not in versions.values():
             versions[max(versions, default=0) + 1] = schema_id
         return schema_id

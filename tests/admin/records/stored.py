@@ -105,7 +105,8 @@ async def has_records(target: Target, name: str, count: int) -> bool:
 
 
 async def unread_keys(target, group: str, topic: str) -> list[bytes]:
-    records, offsets = await stored(target, topic), (await describe_group(target, group)).offsets
+    records = await stored(target, topic)
+    offsets = (await describe_group(target, group)).offsets
     return [
         record.key
         for each in offsets

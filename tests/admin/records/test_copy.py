@@ -190,7 +190,8 @@ async def test_a_login_without_the_right_to_transactions_copies_at_least_once(
 @settings(max_examples=scaled(50))
 @given(st.sets(st.integers(0, 12)), st.sets(st.integers(0, 12)), st.integers(0, 13))
 def test_a_translated_offset_leaves_the_same_records_unread(sources, destinations, committed):
-    pairs, runs = list(zip(sorted(sources), sorted(destinations), strict=False)), []
+    pairs = list(zip(sorted(sources), sorted(destinations), strict=False))
+    runs = []
     for pair in pairs:
         add_to_runs(runs, *pair)
     translated = translate_offset(runs, committed)
@@ -200,7 +201,8 @@ def test_a_translated_offset_leaves_the_same_records_unread(sources, destination
 @only_apache
 async def test_records_pass_over_tls_with_a_login(cli, target, name, apache_kafka, tmp_path):
     await fill(target, name, numbered([0]))
-    address, login = apache_kafka.addresses["SASL_SSL"], tmp_path / "client.properties"
+    address = apache_kafka.addresses["SASL_SSL"]
+    login = tmp_path / "client.properties"
     login.write_text(
         f"security.protocol=SASL_SSL\nssl.ca.location={apache_kafka.certificates}/ca.pem\n"
         f"sasl.mechanism=PLAIN\nsasl.username={USER}\nsasl.password={PASSWORD}\n"

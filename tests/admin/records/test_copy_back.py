@@ -260,13 +260,16 @@ async def test_a_suspended_run_that_wakes_after_a_takeover_doubles_nothing(
     await promote(new)
     await produce_records(new, name, numbered([4, 5, 6]))
     copy = f"copy {name} -b {new.address} --to {target.address} --execute"
-    produce, suspended, woken = WayBackWriter._produce, threading.Event(), threading.Event()
+    produce = WayBackWriter._produce
+    suspended = threading.Event()
+    woken = threading.Event()
 
     async def produce_after_a_suspension(writer, producer, matches, codecs):
         if not suspended.is_set():
             await produce(writer, producer, matches[:1], codecs[:1])
             await producer.flush()
-            matches, codecs = matches[1:], codecs[1:]
+            matches = matches[1:]
+            codecs = codecs[1:]
             suspended.set()
             await asyncio.to_thread(woken.wait, PATIENCE)
         await produce(writer, producer, matches, codecs)

@@ -31,7 +31,8 @@ def of_tomorrow() -> RecordDraft:
 
 async def codecs(target, name: str) -> list[Compression]:
     """The codec of each record of partition 0."""
-    resolved, found = await resolve_ranges(target, RecordQuery(name)), []
+    resolved = await resolve_ranges(target, RecordQuery(name))
+    found = []
     async with aclosing(RangeReader(target, resolved.topic, SMALL_FETCH, ReadTrail())) as reader:
         reader.read(0, resolved.ranges[0])
         while reader.unread:
@@ -112,7 +113,8 @@ async def test_records_that_are_older_than_their_topics_rules_do_not_stop_the_co
 
 @only_kraft
 async def test_failed_topics_stop_neither_the_other_topics_nor_their_groups(cli, target, name):
-    taken, strict, sound = topics = [f"{name}-{each}" for each in "abc"]
+    topics = [f"{name}-{each}" for each in "abc"]
+    taken, strict, sound = topics
     for each in topics:
         await fill(target, each, [RecordDraft(bytes(9000))])
     await fill(target, f"{taken}2", numbered([0]))

@@ -268,7 +268,8 @@ def test_two_rows_of_a_tsv_without_quoting_are_not_taken_for_one():
 )
 def test_inferred_values_are_those_of_duckdb(cells: str, tmp_path) -> None:
     duckdb = pytest.importorskip("duckdb")
-    file, survey = tmp_path / "cells.csv", ColumnSurvey()
+    file = tmp_path / "cells.csv"
+    survey = ColumnSurvey()
     file.write_text(text := "k,v\n" + "".join(f"x,{cell}\n" for cell in cells.split("|")))
     _, rows = (rows_of(text, survey=survey, infers_types=True) for _ in range(2))
     expected = duckdb.sql(f"select to_json(v) from read_csv('{file}', header = true, delim = ',')").fetchall()
@@ -277,7 +278,8 @@ def test_inferred_values_are_those_of_duckdb(cells: str, tmp_path) -> None:
 
 async def test_the_default_names_the_flag_that_infers_types(cli, target, name):
     await fill(target, name)
-    produce, text = f"produce {name} --input csv", "knots,zip,late\n95,10115,1\nNaN,01067,x\n"
+    produce = f"produce {name} --input csv"
+    text = "knots,zip,late\n95,10115,1\nNaN,01067,x\n"
     (line,) = (await cli.run(produce, input=text)).stderr.splitlines()
     assert line == "Numbers are stored as text in: knots. --infer-types stores them as numbers."
     for flag in ("--no-infer-types", "--infer-types"):

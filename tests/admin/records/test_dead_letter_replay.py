@@ -25,7 +25,8 @@ async def numbers(target: Target, topic: str) -> list[int]:
 
 @only_kraft
 async def test_dead_letters_return_to_their_own_topics_and_partitions(cli, target, name):
-    failed, other = f"{name}.failed", f"{name}-2"
+    failed = f"{name}.failed"
+    other = f"{name}-2"
     await fill(target, name, partitions=3)
     await fill(target, other)
     await fill(target, failed, [dead_letter(name, 0, 2), dead_letter(other, 1), dead_letter(name, 2, 2)])
@@ -40,7 +41,8 @@ async def test_dead_letters_return_to_their_own_topics_and_partitions(cli, targe
 @only_apache
 async def test_with_acls_dead_letters_return_only_to_an_evident_origin(cli, target, name):
     """The tests' Apache Kafka has an authorizer."""
-    failed, other = f"{name}.failed", f"{name}-2"
+    failed = f"{name}.failed"
+    other = f"{name}-2"
     await fill(target, name, partitions=3)
     await fill(target, other)
     await fill(target, failed, [dead_letter(name, 0, 2), dead_letter(name, 1, 2)])
@@ -141,7 +143,9 @@ async def test_with_acls_a_header_alone_chooses_no_topic_and_marks_need_their_ri
     async def grant(operations: list[str], *resources: tuple[str, str]) -> None:
         await create_acls(admin, AclSelection([name], list(resources), operations).expand())
 
-    failed, other, cli = f"{name}.failed", f"{name}-2", CommandRunner()
+    failed = f"{name}.failed"
+    other = f"{name}-2"
+    cli = CommandRunner()
     await secured.add_user(name)
     async with secured.target() as admin:
         for topic in (name, other):

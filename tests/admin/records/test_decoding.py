@@ -248,7 +248,8 @@ async def test_a_map_is_read_as_confluents_registry_prints_it(small):
       message Line { int32 count = 1; }
     }"""
     small.schemas += [{"schemaType": "PROTOBUF", "schema": each} for each in (schema, "message {")]
-    order, line = b"\0\x0a\x06\x0a\x01a\x12\x01b", b"\x04\x00\x02\x08\x07"
+    order = b"\0\x0a\x06\x0a\x01a\x12\x01b"
+    line = b"\x04\x00\x02\x08\x07"
     payloads = prefix_of(1) + order, prefix_of(1) + line, prefix_of(2) + order
     *good, bad = await shown("auto", *payloads, registry=small.url)
     assert good == ['{"tags":{"a":"b"}}', '{"count":7}']

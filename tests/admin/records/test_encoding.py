@@ -141,7 +141,8 @@ async def test_avro_is_produced_by_a_file_or_by_the_subject(cli, target, name, s
     (tmp_path / "order.avsc").write_text(avro_record(id="long"))
     subjects.add(f"{name}-key", {"schema": '"string"'})
     registry = f"-X {REGISTRY_URL}={subjects.url}"
-    produce, by_file = f"produce {name} {registry}", ("--format", tmp_path / "order.avsc")
+    produce = f"produce {name} {registry}"
+    by_file = ("--format", tmp_path / "order.avsc")
     assert "does not exist" in (await cli.run(produce, "{}", "--format", "avro", status=1)).stderr
     assert "at `$.id`" in (await cli.run(produce, '{"id":1}', '{"id":"2"}', *by_file, status=2)).stderr
     assert "would register" in (await cli.run(produce, '{"id":1}', *by_file, "--dry-run")).stdout

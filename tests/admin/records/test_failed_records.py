@@ -63,7 +63,9 @@ async def test_handlers_and_queues_skip_the_records_of_other_groups(target, name
     await fill(target, name)
     await fill(target, f"{name}.failed", [letter(name, n, group) for n, group in enumerate("rqx" * 2)])
     await target.client.topic(f"{name}.failed").replay()
-    topic, handled, tasks = target.client.topic(name), [], []
+    topic = target.client.topic(name)
+    handled = []
+    tasks = []
     async with topic.read(group=f"{name}-r") as records:
         await records.handle(lambda record: handled.append(int(record.value)), until_end=True)
     assert handled == [0, 3]

@@ -22,7 +22,8 @@ def test_marks_and_line_ends_do_not_reach_the_records(encoding):
     for text in ("ä\n\n😀", "ä\r\n\r\n😀\r\n\x1a", "ä\r\r😀\r", "ä\n\n\ufeff😀\n"):
         data = f"\ufeff{text}".encode(encoding)
         for size in (1, 3, 100):
-            splitter, chunks = LineSplitter(), [data[at : at + size] for at in range(0, len(data), size)]
+            splitter = LineSplitter()
+            chunks = [data[at : at + size] for at in range(0, len(data), size)]
             assert [line.decode() for chunk in (*chunks, b"") for line in splitter.feed(chunk)] == [
                 "ä",
                 "",
@@ -106,7 +107,8 @@ def test_an_edit_of_an_export_is_never_dropped(data, decoded):
     ],
 )
 def test_a_schemas_value_that_cannot_be_checked_or_encoded_is_a_doubt(missing, stored, doubt):
-    line, doubts = exported(*AVRO), []
+    line = exported(*AVRO)
+    doubts = []
     del line[missing]
     maker = DraftMaker(InputFormat.RECORDS, RecordDraft(None), on_doubt=doubts.append)
     assert maker.of_line(json.dumps(line).encode()).value == stored

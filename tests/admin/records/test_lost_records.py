@@ -132,7 +132,8 @@ async def test_a_copy_does_not_continue_in_a_destination_that_has_lost_records(d
     receiver, diverge = diverging
     await fill(target, name, numbered(range(3)))
     await create_placed(receiver, JOURNAL_TOPIC, [1])
-    queries, options = {"a": RecordQuery(name)}, CopyOptions(append=True, transactions=False)
+    queries = {"a": RecordQuery(name)}
+    options = CopyOptions(append=True, transactions=False)
     await apply_copy(target, receiver, await plan_copy(target, receiver, queries, options))
     await diverge()
     with pytest.raises(OperationError, match="the destination a-0 has lost copied records"):

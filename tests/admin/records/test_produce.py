@@ -144,7 +144,8 @@ def test_percentiles_and_buckets():
 
 async def test_a_protected_cluster_asks_before_a_tombstone_of_the_input(protected_cli, target, name):
     await fill(target, name)
-    produce, tombstone = f"produce {name} -i records", '{"key":"k","value":null}'
+    produce = f"produce {name} -i records"
+    tombstone = '{"key":"k","value":null}'
     await protected_cli.run(produce, tombstone, status=7)
     await protected_cli.run(produce, input=tombstone, status=7)
     await protected_cli.run(f"{produce} --confirm live", input=tombstone)
@@ -169,7 +170,8 @@ async def test_a_replay_changes_headers(cli, target, name):
 
 async def test_a_file_with_a_mistake_writes_nothing(cli, target, name, tmp_path):
     await fill(target, name)
-    good, path = '{"value":"a","partition":0}\n', tmp_path / "backup"
+    good = '{"value":"a","partition":0}\n'
+    path = tmp_path / "backup"
     mistakes = {'{"value":"b","partition":5}': (1, "--repartition"), '{"value":': (2, "truncated")}
     for line, (status, message) in mistakes.items():
         path.write_text(good * 3000 + line)
@@ -183,7 +185,8 @@ async def test_a_file_with_a_mistake_writes_nothing(cli, target, name, tmp_path)
 
 async def test_the_advice_for_an_indented_array_works(cli, target, name, tmp_path):
     await fill(target, name)
-    path, text = tmp_path / "orders.json", json.dumps([{"id": 1, "note": "ä b"}, {"id": 2}], indent=2)
+    path = tmp_path / "orders.json"
+    text = json.dumps([{"id": 1, "note": "ä b"}, {"id": 2}], indent=2)
     path.write_text(text, "utf-16", newline="\r\n")
     advice = re.findall(r"--input \w+", (await cli.run(f"produce {name} --file", path, status=2)).stderr)
     assert advice == ["--input array", "--input whole"]

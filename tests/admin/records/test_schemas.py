@@ -34,7 +34,8 @@ async def test_the_life_of_a_subject(offline_cli, url, name, tmp_path, monkeypat
         return await offline_cli.run(f"schemas {line} -X {REGISTRY_URL}={url} --timeout 60", status=status)
 
     monkeypatch.chdir(tmp_path)
-    subject, first = f"{name}/a-value", avro_record(**{name: "long"})
+    subject = f"{name}/a-value"
+    first = avro_record(**{name: "long"})
     (tmp_path / "1.avsc").write_text(first, "utf-16")
     (tmp_path / "2.avsc").write_text(avro_record(**{name: "long"}, note=("string", "")))
     (tmp_path / "3.avsc").write_text(avro_record(**{name: "long"}, total="int"))

@@ -27,7 +27,8 @@ async def pages(target, query: RecordQuery) -> list[list[int]]:
 
 async def test_cursors_lead_through_every_match_once_in_the_order_of_time(target, name):
     await fill(target, name, numbered(range(2500), 3), 4)
-    odd, query = list(range(1, 2500, 2)), RecordQuery(name, filter=RecordFilter(fields=("odd=1",)))
+    odd = list(range(1, 2500, 2))
+    query = RecordQuery(name, filter=RecordFilter(fields=("odd=1",)))
     assert await pages(target, replace(query, limit=1100)) == [odd[:1100], odd[1100:]]
     assert await pages(target, replace(query, last=1100)) == [odd[150:], odd[:150]]
     hurried = await pages(target, replace(query, newest_first=True, max_seconds=0))
@@ -49,11 +50,13 @@ async def test_the_last_records_are_found_without_reading_the_topic(target, name
 
 async def test_a_tail_continues_where_the_last_records_end(target, name):
     await fill(target, name, numbered(range(6), 2), 2)
-    seen, later = [], numbered([6, 8, 10], 2)
+    seen = []
+    later = numbered([6, 8, 10], 2)
     async with aclosing(search_records(target, RecordQuery(name, last=2, follow=True, limit=4))) as steps:
         async for step in steps:
             await produce_records(target, name, later)
-            seen, later = seen + numbers(step), []
+            seen = seen + numbers(step)
+            later = []
     assert seen == [4, 5, 6, 8]
 
 

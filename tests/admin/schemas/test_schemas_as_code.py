@@ -62,7 +62,8 @@ def test_an_export_is_restored_under_other_numbers(kafka, cli, shop):
 
 
 def test_a_refusal_names_its_line_before_any_change(cli, shop):
-    broken, first = {"schema": money().replace("amount", "total")}, {"schema": money()}
+    broken = {"schema": money().replace("amount", "total")}
+    first = {"schema": money()}
     mistakes = [
         ("Money.total", {ODD: broken}),
         ("Money.total", {"new": [first, broken]}),

@@ -19,11 +19,17 @@ from tests.admin.top.seat import Seat, top
 
 PICTURE = Path(__file__).parents[3] / "docs" / "pictures" / "top.png"
 FONTS = Path(matplotlib.get_data_path()) / "fonts" / "ttf"
-FONT_SIZE, CELL_WIDTH, CELL_HEIGHT, MARGIN = 25, 15, 29, 20
-BACKGROUND, FOREGROUND, DIM = "#14171f", "#d8dee9", "#858fa3"
+FONT_SIZE = 25
+CELL_WIDTH = 15
+CELL_HEIGHT = 29
+MARGIN = 20
+BACKGROUND = "#14171f"
+FOREGROUND = "#d8dee9"
+DIM = "#858fa3"
 COLOURS = {1: "#f47983", 2: "#8fd18a", 3: "#ecc875", 4: "#6fa5f5", 5: "#c896f0", 6: "#62ccd9"}
 BLOCKS = "▁▂▃▄▅▆▇█"
-CALM_BARS, OUTAGE_BARS = 78, 5
+CALM_BARS = 78
+OUTAGE_BARS = 5
 
 
 def photograph(lines: Sequence[Strip]) -> Image.Image:
@@ -35,8 +41,10 @@ def photograph(lines: Sequence[Strip]) -> Image.Image:
     for row, strip in enumerate(lines):
         cells = ((character, each.style or Style()) for each in strip for character in each.text)
         for column, (character, style) in enumerate(cells):
-            x, y = MARGIN + column * CELL_WIDTH, MARGIN + row * CELL_HEIGHT
-            right, bottom = x + CELL_WIDTH - 1, y + CELL_HEIGHT - 1
+            x = MARGIN + column * CELL_WIDTH
+            y = MARGIN + row * CELL_HEIGHT
+            right = x + CELL_WIDTH - 1
+            bottom = y + CELL_HEIGHT - 1
             ink = DIM if style.dim else COLOURS.get(style.color and style.color.number, FOREGROUND)
             if style.reverse:
                 pen.rectangle((x, y, right, bottom), ink)

@@ -91,7 +91,8 @@ def test_wide_characters_keep_every_width() -> None:
 
 
 def test_text_is_neither_markup_nor_an_escape() -> None:
-    text, shown = "[red]a[/]\x1b]0;title\x07\x1b[2J\u202e", r"[red]a[/]\x1b]0;title\x07\x1b[2J\u202e"
+    text = "[red]a[/]\x1b]0;title\x07\x1b[2J\u202e"
+    shown = r"[red]a[/]\x1b]0;title\x07\x1b[2J\u202e"
     assert line(text).text == painted(text).text == paragraph(text, 80)[0].text == shown
 
 
@@ -103,7 +104,8 @@ def test_a_folded_line_keeps_its_colour() -> None:
 
 def test_a_text_follows_its_end_until_the_user_goes_up() -> None:
     pane = TextPane()
-    pane.content, pane.follows_end = list("abcd"), True
+    pane.content = list("abcd")
+    pane.follows_end = True
     assert texts(pane, height=2) == ["c", "d"]
     pane.move(-1)
     pane.content = list("abcde")

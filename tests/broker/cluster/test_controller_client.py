@@ -24,7 +24,8 @@ from metadata.serde import to_wire
 @contextlib.asynccontextmanager
 async def channel_to(server: NodeServer, node_id: int = 2) -> AsyncIterator[ControllerClient]:
     """A channel whose link must stay up during the block."""
-    up, down = asyncio.Event(), asyncio.Event()
+    up = asyncio.Event()
+    down = asyncio.Event()
     address = ("127.0.0.1", await server.start("127.0.0.1", 0))
     peer = Peer(1, "cluster", b"secret", node_id, address, on_up=up.set, on_down=down.set)
     peer.start()
@@ -63,7 +64,8 @@ async def test_only_the_elected_controller_ends_a_registration(elected: int) -> 
         raise KafkaError(ErrorCode.STALE_BROKER_EPOCH, "unknown")
 
     alive = BrokerHeartbeatReply(is_caught_up=True, is_fenced=False, should_shutdown=False)
-    refuser, other = NodeServer(2, "cluster", b"secret"), NodeServer(3, "cluster", b"secret")
+    refuser = NodeServer(2, "cluster", b"secret")
+    other = NodeServer(3, "cluster", b"secret")
     refuser.handlers.handle(COMMAND_PREFIX + "BrokerHeartbeat", refuse)
     other.handlers.handle(COMMAND_PREFIX + "BrokerHeartbeat", lambda *_: CallResult(to_wire(alive)))
     other.handlers.handle(KNOWN_QUORUM, lambda *_: CallResult({"leader_id": elected}))

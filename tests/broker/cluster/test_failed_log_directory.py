@@ -40,7 +40,8 @@ class Site:
 
     def __init__(self, home: Path, stack: AsyncExitStack) -> None:
         self.plan = plan_cluster(1, 2, home)
-        self.first, self.second = home / "first", home / "second"
+        self.first = home / "first"
+        self.second = home / "second"
         self.topics: list[str] = []
         self.client = ClusterClient(self.plan.bootstrap)
         self.observer = PatientObserver(self.client)

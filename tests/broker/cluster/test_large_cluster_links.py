@@ -44,9 +44,8 @@ class Cluster:
     def _make_peer(
         self, broker_id: int, address: tuple[str, int], up: Callable[[], None], down: Callable[[], None]
     ) -> Peer:
-        peer = self.peers[broker_id] = Peer(
-            1, "cluster", b"secret", broker_id, address, on_up=up, on_down=down
-        )
+        peer = Peer(1, "cluster", b"secret", broker_id, address, on_up=up, on_down=down)
+        self.peers[broker_id] = peer
         return peer.configure(PeerOptions(limits=LIMITS))
 
     def grow(self, brokers: int, port: int) -> None:

@@ -26,7 +26,8 @@ async def append(client: ClusterClient) -> list[int]:
 async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     controller, stale, last = plan.nodes
-    kept, lost = tmp_path / "kept", tmp_path / "lost"
+    kept = tmp_path / "kept"
+    lost = tmp_path / "lost"
     async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         nodes = OwnNodes(plan, stack, tmp_path)
         before = OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept},{lost}"})
@@ -49,7 +50,8 @@ async def test_only_a_directory_that_is_left_out_gives_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     plan = plan_cluster(1, 1, tmp_path)
-    kept, lost = tmp_path / "kept", tmp_path / "lost"
+    kept = tmp_path / "kept"
+    lost = tmp_path / "lost"
     for log_dirs in (f"{kept}", f"{kept},{lost}", f"{kept}"):
         assert "broker.log_dirs_missing" not in caplog.messages
         async with AsyncExitStack() as stack:

@@ -21,7 +21,8 @@ CONFIGS = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
 async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     controller, early, late = plan.nodes
-    metadata, backup = tmp_path / controller.name, tmp_path / "backup"
+    metadata = tmp_path / controller.name
+    backup = tmp_path / "backup"
 
     async def append(value: bytes) -> None:
         async with ClusterClient(plan.bootstrap) as client, IdempotentProducer(client) as producer:

@@ -113,7 +113,8 @@ async def test_a_marker_follows_the_waiting_records_of_its_transaction(full: Sce
 
 @pytest.mark.parametrize("topic", ["orders", CONSUMER_OFFSETS])
 async def test_a_marker_waits_for_its_own_roll(full: Scene, clock, topic: str) -> None:
-    log, writing = full.replica.partition.log, write_marker(writer_of(full, clock), topic)
+    log = full.replica.partition.log
+    writing = write_marker(writer_of(full, clock), topic)
     await run_callbacks()
     assert (log.end_offset, log.segment_count) == (2, 1)
     await finish_rolls(full)
@@ -128,7 +129,8 @@ async def test_a_marker_that_has_timed_out_is_not_written_later(full: Scene, clo
 
 
 async def test_a_marker_that_is_sent_again_does_not_overtake_its_waiting_copy(full: Scene, clock) -> None:
-    writer, log = writer_of(full, clock), full.replica.partition.log
+    writer = writer_of(full, clock)
+    log = full.replica.partition.log
     first = write_marker(writer, "orders")
     await run_callbacks()
     finish_changes(log)
@@ -164,7 +166,8 @@ async def test_replies_and_reads_wait_for_the_thread(queueing: Scene) -> None:
 async def test_a_marker_is_written_once_and_acknowledged_after_its_write(
     queueing: Scene, clock, topic: str
 ) -> None:
-    log, writing = queueing.replica.partition.log, write_marker(writer_of(queueing, clock), topic)
+    log = queueing.replica.partition.log
+    writing = write_marker(writer_of(queueing, clock), topic)
     await run_callbacks()
     assert (log.end_offset, writing.done()) == (2, False)
     await finish_rolls(queueing)
@@ -183,7 +186,8 @@ async def test_no_record_of_a_transaction_gets_behind_its_unwritten_marker(queue
 
 
 async def test_a_write_that_fails_in_the_thread_fails_its_replies_and_is_forgotten(queueing: Scene) -> None:
-    storage, futures = queueing.replica.storage, await submit_in_passes(queueing, 2)
+    storage = queueing.replica.storage
+    futures = await submit_in_passes(queueing, 2)
     storage.capacity = storage.used
     await finish_rolls(queueing)
     assert {await error_of(each) for each in futures} == {ErrorCode.NOT_COORDINATOR}

@@ -14,8 +14,10 @@ from metadata.records import ConfigRecord, ConfigResourceType
 from metadata.replay import replay
 
 PACKAGE = "org.apache.kafka.coordinator.group.assignor"
-ASSIGNORS, PROTOCOLS = "group.consumer.assignors", "group.coordinator.rebalance.protocols"
-GROUP, BROKER = ConfigResourceType.GROUP, ConfigResourceType.BROKER
+ASSIGNORS = "group.consumer.assignors"
+PROTOCOLS = "group.coordinator.rebalance.protocols"
+GROUP = ConfigResourceType.GROUP
+BROKER = ConfigResourceType.BROKER
 
 
 def image_with(*configs: tuple[ConfigResourceType, str, str, str]) -> MetadataImage:

@@ -36,7 +36,8 @@ def cluster(
     """Active brokers in these racks, and the topic with these replicas, all in sync."""
     records: list[MetadataRecord] = []
     for broker_id, rack in racks.items():
-        place, incarnation = PeerEndpoint("h", 1), UUID(int=broker_id)
+        place = PeerEndpoint("h", 1)
+        incarnation = UUID(int=broker_id)
         records.append(
             RegisterBrokerRecord(broker_id, incarnation, len(records), (), place, rack, fenced=False)
         )

@@ -94,7 +94,8 @@ async def test_a_marker_that_is_committed_at_once_needs_no_task() -> None:
 async def test_a_marker_waits_for_its_followers_until_the_timeout(waited: float, code: ErrorCode) -> None:
     bench = Bench()
     bench.create((1, 2))
-    written, leader = begin_marker(bench), bench.partition(1)
+    written = begin_marker(bench)
+    leader = bench.partition(1)
     leader.purgatory.expire(leader, bench.now + waited)
     bench.fetch(2, 1, times=2)
     assert await written == [[code]]

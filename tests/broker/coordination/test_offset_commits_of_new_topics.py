@@ -47,7 +47,8 @@ class Connection:
 
     def __init__(self) -> None:
         self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self.released = self.closed = False
+        self.released = False
+        self.closed = False
         self.session = SimpleNamespace(principal="User:ANONYMOUS")
         self.shared = SharedByConnections(float, RequestMemory())
 
@@ -99,7 +100,8 @@ def begin(metadata: MetadataCache, every_topic: TopicsImage | None = None, body:
     connection = Connection()
     replicas = Replicas(metadata) if every_topic is None else SimpleNamespace(topics=every_topic)
     turns = Turns(itertools.count(step=0.0001).__next__)
-    rights, traffic = SimpleNamespace(enabled=False), SimpleNamespace(errors=Counter())
+    rights = SimpleNamespace(enabled=False)
+    traffic = SimpleNamespace(errors=Counter())
     context = SimpleNamespace(
         metadata=metadata, replicas=replicas, groups=Groups(), turns=turns, rights=rights, traffic=traffic
     )
@@ -142,7 +144,8 @@ async def test_a_long_commit_is_read_and_answered_in_steps() -> None:
     body = BODY[:-18] + struct.pack(">i", count) + BODY[-14:] * count
     tracemalloc.start()
     try:
-        connection, before = begin(MetadataCache(), TOPICS, body), 0
+        connection = begin(MetadataCache(), TOPICS, body)
+        before = 0
         while not connection.response.done():
             await asyncio.sleep(0)
             assert tracemalloc.get_traced_memory()[1] - before < 300_000

@@ -26,7 +26,8 @@ class Loading:
         topic = SimpleNamespace(name="t", partition=lambda index: index)
         self.topics = SimpleNamespace(get={"t": topic}.get, by_id={UUID(int=1): topic})
         self.turns = Turns(lambda: 0.0)
-        self.replicas = self.groups = self
+        self.replicas = self
+        self.groups = self
         self.transactions = SimpleNamespace(verification=self)
 
     def get(self, topic: str, index: int) -> object:

@@ -36,7 +36,9 @@ class Leaders:
         return self.leaders.get(partition)
 
 
-A, B, C = ("t", 0), ("t", 1), ("u", 0)
+A = ("t", 0)
+B = ("t", 1)
+C = ("u", 0)
 
 
 @pytest.fixture

@@ -129,7 +129,8 @@ class Adding:
 
 
 async def test_a_partition_joins_a_transaction_once_its_coordinator_knows_it() -> None:
-    coordinator, metadata = Adding(), MetadataCache()
+    coordinator = Adding()
+    metadata = MetadataCache()
     verification = TransactionVerification(
         1,
         cast(Any, coordinator),
@@ -174,7 +175,8 @@ class Opening:
 
 
 async def test_a_partition_that_opens_during_a_verification_is_verified_next() -> None:
-    coordinator, replicas = Coordinator(), Opening()
+    coordinator = Coordinator()
+    replicas = Opening()
     coordinator.leader = 1
     verification = TransactionVerification(
         1,
@@ -185,7 +187,8 @@ async def test_a_partition_that_opens_during_a_verification_is_verified_next() -
         MetadataCache(),
         topic_exists,
     )
-    early, late = led_partition("early", isr=(1,)), led_partition("late", isr=(1,))
+    early = led_partition("early", isr=(1,))
+    late = led_partition("late", isr=(1,))
     replicas.opened["early"] = early
     handler = OwnHandler(early, late, verification=verification)
     batch = bytes(produce(0).partitions[0].records or b"")
@@ -227,7 +230,8 @@ async def test_a_long_request_is_verified_in_steps_and_once_for_each_partition()
             asked.extend(command.partitions)
             return await super().verify(command)
 
-    coordinator, partition = cast(Any, Recording()), led_partition("orders", isr=(1,))
+    coordinator = cast(Any, Recording())
+    partition = led_partition("orders", isr=(1,))
     replicas = cast(Any, OnePartition(partition))
     verification = TransactionVerification(
         1, coordinator, cast(Any, None), replicas, coordinator.leader_of, MetadataCache(), topic_exists
@@ -243,7 +247,8 @@ async def test_a_long_request_is_verified_in_steps_and_once_for_each_partition()
 
 
 async def test_thousands_of_verifications_do_not_close_the_link() -> None:
-    up, decided = asyncio.Event(), asyncio.Event()
+    up = asyncio.Event()
+    decided = asyncio.Event()
 
     async def verify(_link: object, _value: object) -> CallResult:
         await decided.wait()

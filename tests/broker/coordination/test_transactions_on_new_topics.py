@@ -52,7 +52,8 @@ def code_of(response: Any) -> int:
 
 
 async def test_the_metadata_of_a_new_partition_are_waited_for() -> None:
-    metadata, replicas = MetadataCache(), SimpleNamespace(topics=EMPTY_IMAGE.topics)
+    metadata = MetadataCache()
+    replicas = SimpleNamespace(topics=EMPTY_IMAGE.topics)
     response = begin(metadata, replicas)
     await asyncio.sleep(0)
     replicas.topics = TOPICS

@@ -19,10 +19,12 @@ def test_only_the_new_log_waits_for_the_old_logs_work(monkeypatch: pytest.Monkey
     machine = Machine()
     machine.create("t", FIRST)
     machine.write(3)
-    log, storage = machine.replica().log, machine.storage
+    log = machine.replica().log
+    storage = machine.storage
     serve(log)
     machine.write(1)
-    hangs, goes_on = threading.Event(), threading.Event()
+    hangs = threading.Event()
+    goes_on = threading.Event()
 
     def hanging_rename(old: str, new: str, rename=storage.rename) -> None:
         rename(old, new)

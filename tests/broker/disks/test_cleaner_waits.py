@@ -93,7 +93,8 @@ class PausedConnection(RecordingConnection):
 
 async def test_a_slowed_producer_gets_its_response_and_then_pauses() -> None:
     handler = OwnHandler(led_partition("t", isr=(1,), cleanup_policy="compact"))
-    waits, connection = after_burst(handler.cleaner_waits), PausedConnection()
+    waits = after_burst(handler.cleaner_waits)
+    connection = PausedConnection()
     batch = build_batch([(CLOCK.wall_ms(), b"key", bytes(LARGEST_SHARE // 8))])
     paused = []
     for _ in range(8):

@@ -54,7 +54,8 @@ class Broker(list[LocalReplica]):
 
     def __init__(self, storage: Storage, count: int = 2, root: str = ROOT) -> None:
         self.directories = LogDirectories(storage, [root], SystemClock())
-        outbox, settings = PendingWork(lambda: None), ReplicationSettings()
+        outbox = PendingWork(lambda: None)
+        settings = ReplicationSettings()
         for index in range(count):
             log, _ = self.directories.open("t", TOPIC_ID, index, LogConfig())
             self.append(LocalReplica("t", (TOPIC_ID.bytes, index), log, 1, settings, outbox))
@@ -185,7 +186,8 @@ async def test_a_failed_sync_of_the_volume_leaves_no_clean_marker() -> None:
 
 
 async def test_logs_on_the_real_disk_get_summaries(tmp_path: Any) -> None:
-    storage, root = LocalStorage(), str(tmp_path)
+    storage = LocalStorage()
+    root = str(tmp_path)
     await Broker(storage, 3, root).write().stop()
     assert len(read_closed_logs(storage, root, EPOCH)) == 3
     broker = Broker(storage, 3, root)

@@ -14,7 +14,8 @@ from metadata.image import MetadataImage
 from metadata.records import MetadataIdRecord, ProducerIdsRecord
 from metadata.replay import replay
 
-OURS, THEIRS = UUID(int=1), UUID(int=2)
+OURS = UUID(int=1)
+THEIRS = UUID(int=2)
 
 
 def image(metadata_id: UUID, next_producer_id: int = 0) -> MetadataImage:
@@ -64,7 +65,8 @@ def test_producer_ids_never_go_back():
 
 def test_new_bounds_need_no_new_file():
     storage = new_storage()
-    memory, name = start(storage).memory, f"a/{METADATA_CHECKPOINT}"
+    memory = start(storage).memory
+    name = f"a/{METADATA_CHECKPOINT}"
     storage.write_text_atomically(name, "damaged, and longer than the numbers will ever be\n" * 2)
     memory.record(image(OURS, 9))
     inode = storage.stamp(name)[0]

@@ -144,7 +144,8 @@ class Broker:
         self.storage = storage or MemoryStorage(random.Random(1))
         self.storage.make_directory(ROOT)
         self.directories = LogDirectories(self.storage, [ROOT], SystemClock())
-        self.deleted = self.directories.deleted = PausedRemovals(self.storage, SystemClock())
+        self.deleted = PausedRemovals(self.storage, SystemClock())
+        self.directories.deleted = self.deleted
         self.deleted.loop = asyncio.get_running_loop()
         self.deleted.removing = asyncio.Event()
         self.deleted.may_remove = threading.Event()
@@ -201,7 +202,8 @@ async def running(broker: Broker) -> AsyncIterator[None]:
 
 async def test_retention_leaves_a_log_alone_that_was_deleted_meanwhile() -> None:
     broker = Broker()
-    here, gone = broker.host("here", 1), broker.host("gone", 2)
+    here = broker.host("here", 1)
+    gone = broker.host("gone", 2)
     broker.hosted.leaving.append(gone)
     async with running(broker):
         await broker.deleted.removing.wait()
@@ -239,7 +241,8 @@ async def test_deleted_segments_do_not_wait_for_the_next_retention_check() -> No
 
 async def test_a_log_that_was_removed_while_its_sync_waited_is_not_synced() -> None:
     broker = Broker()
-    here, gone = broker.host("here", 1), broker.host("gone", 2)
+    here = broker.host("here", 1)
+    gone = broker.host("gone", 2)
     async with running(broker):
         await broker.deleted.removing.wait()
         syncing = asyncio.create_task(broker.durability.syncs.sync([here, gone]))
@@ -312,7 +315,9 @@ async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
 
 
 async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
-    loop, broker, resolved = asyncio.get_running_loop(), Broker(), threading.Event()
+    loop = asyncio.get_running_loop()
+    broker = Broker()
+    resolved = threading.Event()
     partition = broker.host("here", 1, awaited=True)
     loop.set_default_executor(ThreadPoolExecutor(1))
     lookup = loop.run_in_executor(None, resolved.wait, TIMEOUT)
@@ -323,7 +328,8 @@ async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
 
 
 async def test_the_loop_goes_on_while_a_checkpoint_is_synced() -> None:
-    loop, asked = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set), f"{ROOT}/{RECOVERY_POINTS}")
     broker = Broker(storage, checkpoints=0.001, retention=NEVER)
     broker.host("here", 1)
@@ -390,7 +396,8 @@ async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
 
 async def test_a_log_that_grows_as_fast_as_retention_deletes_starves_no_other() -> None:
     broker = Broker()
-    busy, quiet = broker.host("busy", 1), broker.host("quiet", 2)
+    busy = broker.host("busy", 1)
+    quiet = broker.host("quiet", 2)
     async with running(broker):
         for _ in range(50):
             busy.log.append_as_leader(build_batch([(1_000, None, b"x" * 60)]), 0, 1_000)
@@ -402,7 +409,8 @@ async def test_a_log_that_grows_as_fast_as_retention_deletes_starves_no_other() 
 @pytest.mark.parametrize(("is_complete", "start"), [(True, 9), (False, 0)])
 async def test_retention_spares_the_records_of_dead_letters(is_complete: bool, start: int) -> None:
     broker = Broker()
-    queue, other = broker.host("queue", 1), broker.host("other", 2)
+    queue = broker.host("queue", 1)
+    other = broker.host("other", 2)
     broker.hosted.leave(broker.host("gone", 3))
     broker.spared = SparedRecords({queue.key: 0}, is_complete)
     async with running(broker):
@@ -423,7 +431,8 @@ async def test_a_sync_does_not_count_if_a_write_back_has_taken_its_error() -> No
             raise StorageError(file.path, "Input/output error")
 
     broker = Broker(Storage(random.Random(1)))
-    partition, syncs = broker.host("here", 1), broker.durability.syncs
+    partition = broker.host("here", 1)
+    syncs = broker.durability.syncs
     is_synced.clear()
     writing = asyncio.create_task(
         syncs.write_back([DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)])
@@ -442,7 +451,8 @@ async def test_a_sync_that_awaits_a_slow_write_back_does_not_count_as_hanging() 
             goes_on.wait()
 
     broker = Broker(Storage(random.Random(1)))
-    partition, syncs = broker.host("here", 1), broker.durability.syncs
+    partition = broker.host("here", 1)
+    syncs = broker.durability.syncs
     ranges = [DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)]
     both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
     try:
@@ -462,7 +472,8 @@ async def test_a_sync_in_another_lane_sleeps_while_the_earlier_sync_awaits_a_wri
             goes_on.wait()
 
     broker = Broker(Storage(random.Random(1)))
-    partition, syncs = broker.host("here", 1), broker.durability.syncs
+    partition = broker.host("here", 1)
+    syncs = broker.durability.syncs
     ranges = [DirtyRange(partition.log.read(8, 1, up_to=9).file, 0, 1)]
     both = asyncio.gather(syncs.write_back(ranges), syncs.sync([partition]))
     try:
@@ -494,10 +505,12 @@ async def test_retention_is_logged_and_tells_the_followers_of_a_partition_with_a
 ) -> None:
     caplog.set_level(logging.INFO)
     broker = Broker()
-    plain, backed_up = broker.host("plain", 1), broker.host("backed-up", 2)
+    plain = broker.host("plain", 1)
+    backed_up = broker.host("backed-up", 2)
     backed_up.configure(ReplicationSettings(has_bucket=True))
     watcher = Notified()
-    plain.watchers[watcher] = backed_up.watchers[watcher] = None
+    plain.watchers[watcher] = None
+    backed_up.watchers[watcher] = None
     async with running(broker):
         await broker.deleted.removing.wait()
     assert watcher.partitions == [backed_up]

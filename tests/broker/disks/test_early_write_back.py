@@ -46,7 +46,8 @@ def test_ranges_are_bounded_and_leave_oldest_first() -> None:
 
 
 def test_deleted_segments_leave_the_ranges_and_make_no_room() -> None:
-    files, ranges = SegmentFiles(MemoryStorage(random.Random(0)), ""), DirtyRanges("data", set())
+    files = SegmentFiles(MemoryStorage(random.Random(0)), "")
+    ranges = DirtyRanges("data", set())
     ranges.add(FIRST, 0, PIECE)
     ranges.measured([DirtyPages(0, 400 * PIECE)])  # room for 100 pieces more
     for number in range(99):
@@ -78,7 +79,8 @@ async def test_a_wait_for_a_hanging_disk_ends(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(disk_waits, "LONGEST_WAIT", 0)
     waits = DiskWaits()
     waits.behind.add("slow")
-    cancelled, wait = waits.charge("first", PIECE), waits.charge("second", PIECE)
+    cancelled = waits.charge("first", PIECE)
+    wait = waits.charge("second", PIECE)
     assert cancelled is not None
     assert wait is not None
     cancelled.cancel()

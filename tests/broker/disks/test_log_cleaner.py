@@ -159,7 +159,8 @@ async def test_the_dirtiest_log_comes_first_and_what_is_clean_is_remembered() ->
 
 async def test_a_topic_that_is_deleted_meanwhile_leaves_nothing() -> None:
     broker = Broker()
-    doomed, other = broker.host("doomed"), broker.host("other", count=9)
+    doomed = broker.host("doomed")
+    other = broker.host("other", count=9)
 
     def delete() -> None:
         if broker.hosted.partitions.pop(doomed.key, None) is not None:
@@ -218,7 +219,8 @@ async def test_a_follower_that_truncates_is_cleaned_another_time() -> None:
 
 async def test_a_log_whose_cleaning_makes_no_progress_blocks_no_other() -> None:
     broker = Broker()
-    repaired, other = broker.host("repaired"), broker.host("other", count=6)
+    repaired = broker.host("repaired")
+    other = broker.host("other", count=6)
     with repaired.log._content.cleaned_segment(0, 4096):  # as in a repair
         async with running(broker.cleaner.run()):
             await broker.cleaned()
@@ -227,7 +229,8 @@ async def test_a_log_whose_cleaning_makes_no_progress_blocks_no_other() -> None:
 
 async def test_a_log_with_a_damaged_batch_is_left_alone_and_others_are_cleaned() -> None:
     broker = Broker()
-    damaged, whole = broker.host("damaged"), broker.host("whole", count=6)
+    damaged = broker.host("damaged")
+    whole = broker.host("whole", count=6)
     damaged.log.config = replace(CONFIG, min_cleanable_dirty_ratio=0.1)
     broker.storage.flip_bit(f"{ROOT}/damaged-0/{0:020d}.log", 8 * 70)
     async with running(broker.cleaner.run()):
@@ -378,7 +381,8 @@ async def test_a_shortened_backoff_ends_the_running_pause() -> None:
 
 async def test_a_log_that_is_always_the_dirtiest_starves_no_other() -> None:
     broker = Broker()
-    busy, quiet = broker.host("busy"), broker.host("quiet")
+    busy = broker.host("busy")
+    quiet = broker.host("quiet")
     quiet.log.compaction.cleaned_to = 6
     quiet.log.config = replace(CONFIG, min_cleanable_dirty_ratio=0.1)
 
@@ -413,7 +417,8 @@ async def test_nothing_is_cleaned_while_the_clock_is_in_doubt(monkeypatch: pytes
     broker = Broker()
     log = broker.host("held").log
     broker.directories.expiry.limit_ms = NOW_MS
-    rests, back_off = asyncio.Event(), broker.cleaner._back_off
+    rests = asyncio.Event()
+    back_off = broker.cleaner._back_off
     monkeypatch.setattr(broker.cleaner, "_back_off", lambda: rests.set() or back_off())
     async with running(broker.cleaner.run()):
         await rests.wait()

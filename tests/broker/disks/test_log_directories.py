@@ -337,7 +337,8 @@ def old_topic(place: LogDirectories) -> LocalReplica:
     partition = hosted(opened(place))
     append(partition.log, 5)
     sync(partition.log)
-    partition.high_watermark = partition.log.compaction.cleaned_to = 5
+    partition.high_watermark = 5
+    partition.log.compaction.cleaned_to = 5
     partition.log.request_start(5)
     checkpoint_all(place, partition)
     return partition
@@ -444,7 +445,8 @@ def test_a_corrupt_batch_does_not_keep_a_log_from_opening() -> None:
 
 def test_recovery_after_a_kill_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    storage, clock = storage_with_root(), ShiftedClock()
+    storage = storage_with_root()
+    clock = ShiftedClock()
     for _ in ("first start", "after a kill"):
         assert caplog.messages == []
         place = LogDirectories(storage, [ROOT], clock)

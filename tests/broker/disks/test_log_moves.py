@@ -50,7 +50,8 @@ def filled(seed: int = 1, **configs: str) -> Machine:
 async def test_a_replica_goes_on_in_the_target_and_readers_notice_nothing_19571() -> None:
     machine = filled()
     replica = machine.replica()
-    being_sent, being_synced = replica.log.read(1, 1000, up_to=5), replica.log.files_to_sync()
+    being_sent = replica.log.read(1, 1000, up_to=5)
+    being_synced = replica.log.files_to_sync()
     before = being_sent.bytes()
     machine.moves.request(replica, SECOND)
     assert machine.moves.future_of(replica) == (SECOND, 0, 5)
@@ -252,7 +253,8 @@ def change_somehow(log: Log, rng: random.Random, epoch: int) -> None:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_the_last_round_makes_the_copy_exact_whatever_the_log_did_8002(seed: int) -> None:
-    rng, epochs = random.Random(seed), itertools.count()
+    rng = random.Random(seed)
+    epochs = itertools.count()
     storage = MemoryStorage(rng)
     config = LogConfig(segment_bytes=250, cleanup_policy="compact,delete", delete_retention_ms=0)
     log = Log.open(storage, "old", config, now_ms=1000)

@@ -31,7 +31,9 @@ from tests.waiting import until
 
 NOW_MS = 1_700_000_000_000
 KEY = (bytes(15) + b"\x01", 0)
-US, OTHER, THIRD = 1, 2, 3
+US = 1
+OTHER = 2
+THIRD = 3
 
 
 class Clock:
@@ -160,7 +162,8 @@ class ManyLogs(DamagedBroker):
 
     def __init__(self, count: int, *, are_inherited: bool) -> None:
         super().__init__()
-        storage, self.looks = MemoryStorage(random.Random(1)), 0
+        storage = MemoryStorage(random.Random(1))
+        self.looks = 0
         self.logs: dict[tuple[bytes, int], LocalReplica] = {}
         for index in range(count):
             log = Log.open(storage, f"data/u-{index}", LogConfig(), now_ms=NOW_MS)
@@ -181,7 +184,8 @@ class ManyLogs(DamagedBroker):
 
 @pytest.mark.parametrize("count", [10, 300])
 async def test_a_survey_looks_only_at_the_logs_that_have_called(count: int) -> None:
-    here, clock = ManyLogs(count, are_inherited=False), RoundClock()
+    here = ManyLogs(count, are_inherited=False)
+    clock = RoundClock()
     scrubber = scrubber_of(here, Refusing(clock, 1), clock)
     for replica in here:
         scrubber.replica_added(replica)
@@ -208,7 +212,8 @@ async def test_a_long_backlog_lets_the_start_and_doubted_logs_go_first(
 ) -> None:
     monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.001)
     monkeypatch.setattr(log_scrubber, "BACKLOG_PAUSE", 0.0)
-    count, clock = log_scrubber.LONG_BACKLOG + 5, RoundClock()
+    count = log_scrubber.LONG_BACKLOG + 5
+    clock = RoundClock()
     here = ManyLogs(count, are_inherited=True)
 
     async def unverified() -> int:
@@ -255,7 +260,8 @@ async def test_a_long_log_does_not_hold_up_the_verification_of_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.0)
-    here, clock = TwoLogs(), Clock()
+    here = TwoLogs()
+    clock = Clock()
     peer = Refusing(clock, 1)
     async with asyncio.timeout(10), running(scrubber_of(here, peer, clock).run()):
         await peer.done.wait()  # the damage of the second log was found
@@ -263,7 +269,8 @@ async def test_a_long_log_does_not_hold_up_the_verification_of_others(
 
 
 async def test_a_repair_does_not_wait_for_a_throttled_verification() -> None:
-    here, clock = TwoLogs(), Clock()
+    here = TwoLogs()
+    clock = Clock()
     peer = Refusing(clock, 1)
     async with asyncio.timeout(10), running(scrubber_of(here, peer, clock, 0.001).run()):
         await asyncio.sleep(0)  # the verification begins
@@ -274,7 +281,8 @@ async def test_a_repair_does_not_wait_for_a_throttled_verification() -> None:
 
 
 async def test_a_log_whose_repairs_are_slow_and_fail_starves_no_other() -> None:
-    here, clock = TwoLogs(), Clock()
+    here = TwoLogs()
+    clock = Clock()
     here.storage.flip_bit(f"data/u-0/{0:020d}.log", 8 * 80)
     asked: list[bytes] = []
 

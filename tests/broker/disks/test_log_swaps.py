@@ -81,14 +81,16 @@ def once_beside_the_stray_log(machine: Machine, act: Callable[[], object]) -> li
 
 async def test_appends_go_on_and_only_their_commit_waits() -> None:
     machine = moving()
-    replica, lags = machine.replica(), []
+    replica = machine.replica()
+    lags = []
 
     def write() -> None:
         if len(lags) < 20 or replica.holds.on_commits:  # a write at every sync would outrun the copy
             machine.write(1)
             lags.append(replica.log.end_offset - replica.high_watermark)
 
-    machine.storage.during_sync, machine.storage.syncs_on_loop = write, 0
+    machine.storage.during_sync = write
+    machine.storage.syncs_on_loop = 0
     await machine.finish_moves()
     assert machine.storage.syncs_on_loop == 1  # a log without a broker does its owed sync at once
     assert lags[0] == 0 < lags[-1]
@@ -107,7 +109,9 @@ async def test_a_stop_at_any_point_loses_no_acknowledged_record(forgetful: str |
     """A kill loses no record at all. A power loss spares the records that are synced and committed."""
     for operations in itertools.count():
         machine = moving(operations)
-        replica, storage, promised = machine.replica(), machine.storage, [5]
+        replica = machine.replica()
+        storage = machine.storage
+        promised = [5]
 
         def write(machine=machine, replica=replica, promised=promised) -> None:
             if replica.log.end_offset < 9 or replica.holds.on_commits:

@@ -84,7 +84,8 @@ def test_the_replicas_of_a_failed_directory_leave_and_the_others_serve(machine: 
     machine.fail(SECOND)
     assert error_of(machine) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     machine.settle()
-    partition, broker = machine.cluster.partition(), machine.cluster.broker(1)
+    partition = machine.cluster.partition()
+    broker = machine.cluster.broker(1)
     assert (partition.leader, partition.isr, partition.offline) == (2, (2,), (1,))
     assert broker.active
     assert (broker.log_dirs, broker.offline_log_dirs) == ((machine.ids[FIRST],), (machine.ids[SECOND],))
@@ -95,7 +96,8 @@ def test_the_replicas_of_a_failed_directory_leave_and_the_others_serve(machine: 
 
 
 async def test_a_failed_sync_leaves_the_logs_of_other_directories_synced(machine: Machine) -> None:
-    hit, safe = machine.replica(), machine.replica("safe")
+    hit = machine.replica()
+    safe = machine.replica("safe")
     stalls = StallDetector(math.inf, 0.0, print, time.thread_time)
     syncs = LogSyncs(machine.replicas, machine.directories, SystemClock(), stalls, print, print)
     machine.storage.fail_syncs(path=SECOND)

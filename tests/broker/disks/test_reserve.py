@@ -88,7 +88,8 @@ def test_a_large_disk_that_is_95_percent_full_is_not_even_tight(storage: MemoryS
 
 
 def test_writes_resume_a_quarter_above_the_reserve(storage: MemoryStorage) -> None:
-    volume, states = Volume(ROOT, Ballast(storage, ROOT)), []
+    volume = Volume(ROOT, Ballast(storage, ROOT))
+    states = []
     for free in (100, 99, 124, 125, 100):
         volume.take(1000 * MIB, free * MIB, 100 * MIB, 0.0)
         states.append(volume.is_full)
@@ -137,7 +138,8 @@ def test_each_kind_of_write_leaves_a_part_of_the_ballast_to_the_more_important_k
 async def test_the_ballast_serves_the_metadata_log_but_no_client_and_grows_back(
     storage: MemoryStorage,
 ) -> None:
-    reserve, log = DiskReserve(storage, [ROOT], SystemClock()), filled_log(storage)
+    reserve = DiskReserve(storage, [ROOT], SystemClock())
+    log = filled_log(storage)
     storage.mount(reserve.make_room)
     volume = reserve.volumes[ROOT]
     storage.make_directory(f"{ROOT}/__cluster_metadata-0")

@@ -24,7 +24,9 @@ from replication.settings import ReplicationSettings
 from tests.rotten_logs import Replica, batches_of, filled
 
 KEY = (bytes(15) + b"\x01", 0)
-LOWEST_OF_OFFSET, MAGIC, RECORDS = 7, 16, 70
+LOWEST_OF_OFFSET = 7
+MAGIC = 16
+RECORDS = 70
 """Positions in a batch. A wrong magic byte hides the following batches too."""
 
 
@@ -34,7 +36,8 @@ class Broker:
     is_down = False
 
     def __init__(self, broker_id: int, replica: Replica, ids: tuple[int, ...]) -> None:
-        self.log = log = replica.log
+        log = replica.log
+        self.log = log
         outbox = PendingWork(lambda: None)
         self.partition = LocalReplica(
             "t", KEY, log, broker_id, ReplicationSettings(), outbox, high_watermark=log.end_offset
@@ -63,7 +66,8 @@ class Broker:
 async def repaired(damage: Sequence[Sequence[int]], byte: int, **settings) -> list[bool]:
     """Damage these batches of each replica, and let each try one repair. Returns which are whole again."""
     replicas = filled(*[LogConfig(**settings)] * len(damage))
-    first, ids = replicas[0].log, tuple(range(len(damage)))
+    first = replicas[0].log
+    ids = tuple(range(len(damage)))
     expected = batches_of(first), first.aborted_transactions(0, first.end_offset)
     positions = [position for position, _ in headers(b"".join(expected[0]))]
     for replica, numbers in zip(replicas, damage, strict=True):

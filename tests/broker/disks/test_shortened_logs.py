@@ -22,7 +22,8 @@ def restarted(loss: str) -> Replica:
     replica = Replica(replace(config, segment_bytes=1 << 20))
     for _ in range(COUNT):
         append(replica.log, 0, 0)
-    size, (path,) = replica.log.size // COUNT, replica.segments()
+    size = replica.log.size // COUNT
+    (path,) = replica.segments()
     replica.log.sync()
     replica.storage.kill()
     match loss:

@@ -86,7 +86,8 @@ def test_an_operation_that_hangs_is_noticed_while_it_does() -> None:
 
 def test_one_thread_may_hang_while_another_works() -> None:
     watched = Watched()
-    hanging, busy = watched.detector.begin(), watched.detector.begin()
+    hanging = watched.detector.begin()
+    busy = watched.detector.begin()
     for _ in watched.ticks(THRESHOLD + 3 * TICK):
         worked(busy, 1)
     assert watched.in_cooldown
@@ -118,11 +119,9 @@ def test_a_long_write_on_the_event_loop_is_a_stall_but_computation_is_not() -> N
 
 async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
     stalls: list[str] = []
-    detector, is_free, is_over = (
-        StallDetector(2.0, 3.0, lambda _, directory: stalls.append(directory), float),
-        threading.Event(),
-        asyncio.Event(),
-    )
+    detector = StallDetector(2.0, 3.0, lambda _, directory: stalls.append(directory), float)
+    is_free = threading.Event()
+    is_over = asyncio.Event()
     loads = Loads()
     loads.observers = [WatchedLoads(detector).begin]
     start_load(DiskLoad(loads, "data/t-0/0.log", 0, is_free.wait), is_over.set)
@@ -138,7 +137,9 @@ async def test_a_load_that_hangs_is_a_stall_until_it_ends() -> None:
 @pytest.mark.skipif(not hasattr(time, "pthread_getcpuclockid"), reason="needs the clocks of threads")
 @pytest.mark.parametrize("kind", [BlockingCall, BlockingRead])
 async def test_a_long_step_is_a_stall_only_while_its_thread_hangs(kind: type[BlockingCall[None]]) -> None:
-    watched, loop, operated = Watched(), asyncio.get_running_loop(), asyncio.Semaphore(0)
+    watched = Watched()
+    loop = asyncio.get_running_loop()
+    operated = asyncio.Semaphore(0)
     watched.detector = StallDetector(THRESHOLD, COOLDOWN, watched.note, float, running_jobs)
     disk: SimpleQueue[bool] = SimpleQueue()
 
@@ -165,7 +166,9 @@ async def test_a_long_step_is_a_stall_only_while_its_thread_hangs(kind: type[Blo
 
 
 async def test_neither_a_stop_nor_the_exit_waits_for_a_hanging_read() -> None:
-    is_free, is_loaded, threads = threading.Event(), asyncio.Event(), []
+    is_free = threading.Event()
+    is_loaded = asyncio.Event()
+    threads = []
 
     def read() -> None:
         threads.append(threading.current_thread())

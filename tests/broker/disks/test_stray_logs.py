@@ -25,7 +25,8 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
-ORDERS, OTHER = UUID(int=7), UUID(int=8)
+ORDERS = UUID(int=7)
+OTHER = UUID(int=8)
 
 
 class LowerLayer(LocalStorage):
@@ -362,7 +363,8 @@ async def test_a_corrupt_age_removes_no_stray_log(storage, root, has_checksum):
     process = Process(storage, root, orders=ORDERS)
     process.write("orders", 5)
     process.end()
-    place, path = Process(storage, root).place, f"{root}/{AGES_FILE}"
+    place = Process(storage, root).place
+    path = f"{root}/{AGES_FILE}"
     expiry = StrayExpiry(place, lambda _: False, is_never_erased)
     await expiry.check(1, retention=5)
     entry, checksum = storage.read_text(path).splitlines(keepends=True)

@@ -21,7 +21,8 @@ from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.power_losses import unlucky_disk
 
-ROOT, TOPIC_ID = "data", UUID(int=7)
+ROOT = "data"
+TOPIC_ID = UUID(int=7)
 BATCH = build_batch([(0, None, bytes(400))])
 
 

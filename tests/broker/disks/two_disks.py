@@ -47,10 +47,13 @@ class Machine:
         self.storage.kill()
         for path in paths:
             self.storage.make_directory(path)
-        clock, configuration, cluster = SystemClock(), BrokerConfiguration(1, SETTINGS), self.cluster
-        directories = self.directories = LogDirectories(
+        clock = SystemClock()
+        configuration = BrokerConfiguration(1, SETTINGS)
+        cluster = self.cluster
+        directories = LogDirectories(
             self.storage, paths, clock, may_go_offline=True, on_offline_logs=self._logs_went_offline
         )
+        self.directories = directories
         self.states = directories.states
         outbox: PendingWork[LocalReplica] = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(
@@ -124,7 +127,8 @@ class Machine:
 
     def offsets(self, name: str = "t") -> list[int]:
         """The offsets that the log's files hold, from the log start on."""
-        log, found = self.replica(name).log, []
+        log = self.replica(name).log
+        found = []
         offset = log.start_offset
         while offset < log.end_offset:
             records = log.read(offset, 1 << 20, up_to=log.end_offset)

@@ -52,7 +52,8 @@ async def test_only_the_reader_of_cold_records_waits_for_the_disk(
     monkeypatch.setattr(Integrity, "age", age_the_first_partition)
     for name in ("WAIT_WITH_RECORDS", "WAIT_WITHOUT_RECORDS"):
         monkeypatch.setattr(fetch_loads, name, 2 * PATIENCE)
-    records, cache = batch(1, 300_000), SlowCache()
+    records = batch(1, 300_000)
+    cache = SlowCache()
     produce = long_request(ApiKey.PRODUCE, BATCHES, 2, 12, acks=1, records=records, transactional_id=None)
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(PATIENCE):
         nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"num.partitions": "2"})

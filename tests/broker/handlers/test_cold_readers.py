@@ -62,7 +62,8 @@ async def cold_node(directory: Path) -> AsyncIterator[ColdNode]:
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(PATIENCE):
         nodes = OwnNodes(plan_cluster(1, 1, directory), stack, directory)
         await nodes.start(nodes.plan.nodes)
-        node = nodes.disks[1].cache = ColdNode(nodes.plan.nodes[0].kafka_port)
+        node = ColdNode(nodes.plan.nodes[0].kafka_port)
+        nodes.disks[1].cache = node
         stack.callback(node.is_free.set)
         metadata = long_request(ApiKey.METADATA, "topics", 1, 1)
         await until(lambda: ask(node.port, metadata), lambda got: got.topics[0].partitions)
@@ -100,7 +101,8 @@ async def test_the_stall_detector_watches_any_load(
 async def test_a_long_fetch_waits_anew_for_the_loads_of_its_second_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    respond, aged = fetch._DelayedFetch._respond, []
+    respond = fetch._DelayedFetch._respond
+    aged = []
 
     def after_a_long_wait(delayed: fetch._DelayedFetch) -> None:
         if not aged:

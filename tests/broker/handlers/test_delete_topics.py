@@ -11,7 +11,8 @@ from tests.security.sasl.logins import node_config, running
 
 async def test_a_disabled_deletion_is_an_invalid_request_below_version_3(tmp_path: Path) -> None:
     async with running(node_config(tmp_path, {"delete.topic.enable": "false"})) as node:
-        client, codes = await node.connect("OPEN"), []
+        client = await node.connect("OPEN")
+        codes = []
         for version in (1, 2, 3):
             response = await client.call(ApiKey.DELETE_TOPICS, version, topic_names=["t"], timeout_ms=20_000)
             codes.append(response.responses[0].error_code)

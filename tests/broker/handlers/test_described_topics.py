@@ -35,7 +35,8 @@ def finished(steps: Steps[Any]) -> Any:
 @pytest.fixture
 def built(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """The index of each partition that is described."""
-    indexes, describe = [], described_topics._describe
+    indexes = []
+    describe = described_topics._describe
 
     def counted(index: int, *others: Any) -> Any:
         indexes.append(index)
@@ -84,7 +85,8 @@ def test_concurrent_requests_share_the_work_of_one_that_is_abandoned(built: list
 
 
 def test_changed_and_deleted_topics_are_forgotten() -> None:
-    topics, moved = DescribedTopics(HEALTHY), replace(WIDE, partitions=(PartitionImage((1,), (1,), 1, 6, 9),))
+    topics = DescribedTopics(HEALTHY)
+    moved = replace(WIDE, partitions=(PartitionImage((1,), (1,), 1, 6, 9),))
     assert [topics.of(each).leaders for each in (WIDE, moved)] == [(2,), (1,)]
     before = topics.of(moved)
     topics.trim(TopicsImage())

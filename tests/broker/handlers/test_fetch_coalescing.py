@@ -57,7 +57,8 @@ def offsets(response: FetchResponse) -> list[int]:
 
 class Reader:
     def __init__(self, scene: Scene, streams: Any, version: int) -> None:
-        self._scene, self._version = scene, version
+        self._scene = scene
+        self._version = version
         self._reader, self.writer = streams
         self._sent: list[int] = []
 
@@ -84,7 +85,9 @@ class Reader:
 
 class Scene:
     def __init__(self, port: int, client: ClusterClient, stack: contextlib.AsyncExitStack) -> None:
-        self._port, self.client, self._stack = port, client, stack
+        self._port = port
+        self.client = client
+        self._stack = stack
         self.calls: Counter[str] = Counter()
 
     async def reader(self, version: int = 12, host: str = HOST) -> Reader:
@@ -208,7 +211,8 @@ async def test_the_others_go_on_when_coalesced_fetches_leave(scene: Scene) -> No
 
 
 async def test_each_coalesced_fetch_waits_for_its_own_time(scene: Scene) -> None:
-    loop, wait = asyncio.get_running_loop(), 0.1
+    loop = asyncio.get_running_loop()
+    wait = 0.1
 
     async def waited(reader: Reader, delay: float) -> float:
         await (await scene.reader()).fetch(request(partitions=(1,), max_wait_ms=round(delay * 1000)))
@@ -234,7 +238,12 @@ async def test_a_revoked_right_ends_only_that_client_s_fetch(scene: Scene, place
     readers = [await scene.reader(host=OTHER_HOST if n == place else HOST) for n in range(3)]
     for reader in readers:
         await reader.start(request())
-    topic, literal, everything, read, deny, allow = 2, 3, 2, 3, 2, 3
+    topic = 2
+    literal = 3
+    everything = 2
+    read = 3
+    deny = 2
+    allow = 3
     acls = [
         CreateAclsRequest.AclCreation(topic, TOPIC, literal, "User:*", *rule)
         for rule in (("*", everything, allow), (OTHER_HOST, read, deny))
@@ -309,13 +318,15 @@ async def test_lingering_readers_get_every_record_once(scene: Scene, monkeypatch
 
 async def test_the_readers_of_a_quiet_partition_never_linger() -> None:
     now = 0.0
-    lingers, readers = Lingers(lambda: now, lambda: True), [object() for _ in range(100)]
+    lingers = Lingers(lambda: now, lambda: True)
+    readers = [object() for _ in range(100)]
     for _ in range(3):
         now += 2 * fetch_lingers.WINDOW
         lingers.served("partition", readers)
         assert lingers.of(readers[0]) is None
     lingers.served("partition", readers)
-    linger, over = lingers.of(readers[0]), asyncio.Event()
+    linger = lingers.of(readers[0])
+    over = asyncio.Event()
     assert linger is not None
     linger.append(over.set)
     await over.wait()
@@ -324,7 +335,8 @@ async def test_the_readers_of_a_quiet_partition_never_linger() -> None:
 
 async def test_no_reader_lingers_while_the_core_has_time_to_spare() -> None:
     is_busy = False
-    lingers, readers = Lingers(lambda: 1.0, lambda: is_busy), [object() for _ in range(100)]
+    lingers = Lingers(lambda: 1.0, lambda: is_busy)
+    readers = [object() for _ in range(100)]
     for is_busy in (False, False, False, True):
         lingers.served("partition", readers)
         assert (lingers.of(readers[0]) is not None) == is_busy

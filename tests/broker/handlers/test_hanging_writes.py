@@ -31,7 +31,8 @@ class Producer:
     """One connection that writes to the topic t."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
 
     async def produce(self, index: int, value: bytes) -> int:
         """Send one record, and return the error code."""
@@ -62,8 +63,10 @@ def partitions_in(directory: Path) -> list[int]:
 async def test_a_write_that_outlasts_its_failed_disk_stores_no_batch_of_another_partition(
     tmp_path: Path,
 ) -> None:
-    good, bad = tmp_path / "good", tmp_path / "bad"
-    is_hanging, may_go_on = threading.Event(), threading.Event()
+    good = tmp_path / "good"
+    bad = tmp_path / "bad"
+    is_hanging = threading.Event()
+    may_go_on = threading.Event()
     async with contextlib.AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": f"{good},{bad}"})
         await nodes.start(nodes.plan.nodes)
@@ -73,7 +76,8 @@ async def test_a_write_that_outlasts_its_failed_disk_stores_no_batch_of_another_
         producer, other = [await connect(stack, nodes.plan.nodes[0].kafka_port) for _ in range(2)]
         for index in range(4):
             await until(lambda index=index: other.produce(index, b"first"), lambda code: code == 0)
-        (healthy, _), (hanging, failing) = partitions_in(good), partitions_in(bad)
+        (healthy, _) = partitions_in(good)
+        (hanging, failing) = partitions_in(bad)
 
         def before_write(path: str) -> None:
             if f"/t-{failing}/" in path:
@@ -97,7 +101,8 @@ async def test_a_write_that_outlasts_its_failed_disk_stores_no_batch_of_another_
 
 @pytest.mark.parametrize("acks", [0, 1])
 async def test_later_batches_queue_behind_a_write_and_other_requests_wait(tmp_path: Path, acks: int) -> None:
-    data, may_go_on = tmp_path / "data", threading.Event()
+    data = tmp_path / "data"
+    may_go_on = threading.Event()
     values = [bytes([number]) * (10 if number == 7 else LARGE + number) for number in range(30)]
     async with contextlib.AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data)})
@@ -135,7 +140,8 @@ async def test_later_batches_queue_behind_a_write_and_other_requests_wait(tmp_pa
 
 
 async def test_a_larger_request_that_arrives_with_a_batch_leaves_that_batch_intact(tmp_path: Path) -> None:
-    data, may_go_on = tmp_path / "data", threading.Event()
+    data = tmp_path / "data"
+    may_go_on = threading.Event()
     values = [b"a" * LARGE, b"b" * 3 * LARGE]
     async with contextlib.AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"log.dirs": str(data)})

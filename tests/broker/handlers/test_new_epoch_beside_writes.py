@@ -90,7 +90,8 @@ async def test_a_leader_that_is_deposed_during_the_wait_refuses_all_requests_at_
 
 
 async def test_a_batch_outlasts_a_new_epoch_while_another_batch_of_its_request_is_written() -> None:
-    first, second = served("first"), served("second")
+    first = served("first")
+    second = served("second")
     sent = OwnHandler(first, second).send(("first", batch(10)), ("second", batch(LARGE)))
     await let_requests_run()
     give_to(first, 1, epoch=2)

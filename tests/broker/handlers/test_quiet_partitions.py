@@ -28,7 +28,9 @@ class Consumer:
     """The client of a session of all partitions."""
 
     def __init__(self, reader: Reader, session_id: int) -> None:
-        self.reader, self.session_id, self._epoch = reader, session_id, 0
+        self.reader = reader
+        self.session_id = session_id
+        self._epoch = 0
 
     def next(self, offset: int = 0, partitions: Sequence[int] = (), **fields: Any) -> Any:
         self._epoch += 1
@@ -64,7 +66,9 @@ async def test_a_record_costs_the_reads_of_one_partition(scene: Scene, consumer:
 
 async def test_no_record_is_missed_or_repeated(scene: Scene, consumer: Consumer) -> None:
     """Appends come before and during fetches, responses are too small, and partitions leave and return."""
-    chance, ends, positions = random.Random(1), [0] * len(ALL), [0] * len(ALL)
+    chance = random.Random(1)
+    ends = [0] * len(ALL)
+    positions = [0] * len(ALL)
     moved: set[int] = set()
 
     def following() -> Any:
@@ -108,10 +112,16 @@ async def test_a_new_log_start_and_a_wrong_offset_are_reported(scene: Scene, con
 
 
 async def test_rights_follow_the_acls_and_the_address(scene: Scene, consumer: Consumer) -> None:
-    allowed, denied = consumer.reader, await scene.reader(host=OTHER_HOST)
+    allowed = consumer.reader
+    denied = await scene.reader(host=OTHER_HOST)
     consumer.reader = denied
     assert not (await consumer.look()).results
-    topic, literal, everything, read, deny, allow = 2, 3, 2, 3, 2, 3
+    topic = 2
+    literal = 3
+    everything = 2
+    read = 3
+    deny = 2
+    allow = 3
     acls = [
         CreateAclsRequest.AclCreation(topic, TOPIC, literal, "User:*", *rule)
         for rule in (("*", everything, allow), (OTHER_HOST, read, deny))
@@ -126,7 +136,8 @@ async def test_rights_follow_the_acls_and_the_address(scene: Scene, consumer: Co
 async def test_a_lost_leadership_or_session_ends_the_wait(
     scene: Scene, consumer: Consumer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    watched, read = {}, LocalReplica.read
+    watched = {}
+    read = LocalReplica.read
 
     def noting(replica: LocalReplica, *arguments: Any, **keywords: Any) -> Any:
         watched[replica.index] = replica

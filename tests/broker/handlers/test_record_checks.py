@@ -82,7 +82,8 @@ async def test_the_first_batches_of_each_connection_and_codec_are_decoded(kind: 
 
 
 async def test_later_batches_are_sampled_and_a_fault_ends_the_trust() -> None:
-    client, bad = OneConnection(), unreadable(Compression.NONE)
+    client = OneConnection()
+    bad = unreadable(Compression.NONE)
     await client.gain_trust()
     for _ in range(SAMPLE_INTERVAL - FIRST_BATCHES):
         assert not (await client.produce(bad)).error_code
@@ -133,13 +134,15 @@ async def test_the_records_of_a_compressed_batch_are_renumbered(kind: Compressio
 
 
 async def test_records_that_the_broker_compresses_are_renumbered() -> None:
-    client, rows = OneConnection(compression_type="lz4"), [(NOW_MS, None, b"value")] * 3
+    client = OneConnection(compression_type="lz4")
+    rows = [(NOW_MS, None, b"value")] * 3
     assert not (await client.produce(all_at_offset_0(Compression.NONE, rows))).error_code
     assert [record.offset for record in records(client.stored())] == [0, 1, 2]
 
 
 async def test_a_broker_that_only_samples_stores_no_wrongly_numbered_batch() -> None:
-    client, batch = OneConnection(), all_at_offset_0(Compression.GZIP, [(NOW_MS, None, b"")] * 3)
+    client = OneConnection()
+    batch = all_at_offset_0(Compression.GZIP, [(NOW_MS, None, b"")] * 3)
     for _ in range(2 * FIRST_BATCHES):
         assert (await client.produce(batch)).error_code == ErrorCode.INVALID_RECORD
 
@@ -170,7 +173,8 @@ async def test_a_payload_that_is_not_of_its_codec_is_refused(kind: Compression) 
 
 
 async def test_lz4_with_linked_blocks_is_refused() -> None:
-    client, batch = OneConnection(), good(Compression.LZ4)
+    client = OneConnection()
+    batch = good(Compression.LZ4)
     await client.gain_trust(Compression.LZ4)
     linked = sealed(batch.replace(b"\x4d\x18\x60\x40\x82", b"\x4d\x18\x40\x40\xc0"))
     assert list(records(linked)) == list(records(batch)), "only Java's consumer cannot read it"
@@ -179,9 +183,11 @@ async def test_lz4_with_linked_blocks_is_refused() -> None:
 
 
 async def test_an_implausible_record_count_is_checked() -> None:
-    client, batch = OneConnection(), bytearray(good(Compression.ZSTD))
+    client = OneConnection()
+    batch = bytearray(good(Compression.ZSTD))
     await client.gain_trust(Compression.ZSTD)
-    batch[23:27], batch[57:61] = (2**30 - 1).to_bytes(4, "big"), (2**30).to_bytes(4, "big")
+    batch[23:27] = (2**30 - 1).to_bytes(4, "big")
+    batch[57:61] = (2**30).to_bytes(4, "big")
     assert (await client.produce(sealed(batch))).error_code == ErrorCode.INVALID_RECORD
 
 

@@ -26,12 +26,14 @@ class Controller:
     async def call(self, command: AllocateProducerIds, timeout: float) -> AllocateProducerIdsReply:
         assert (command.broker_id, command.broker_epoch) == (1, 5)
         assert timeout > 0
-        first, self.next_producer_id = self.next_producer_id, self.next_producer_id + 1000
+        first = self.next_producer_id
+        self.next_producer_id = self.next_producer_id + 1000
         return AllocateProducerIdsReply(first, 1000)
 
 
 async def test_metadata_are_new_enough_when_the_controllers_record_has_arrived() -> None:
-    metadata, controller = MetadataCache(), Controller()
+    metadata = MetadataCache()
+    controller = Controller()
     waiting = asyncio.ensure_future(MetadataBarrier(1, metadata, cast(Any, controller)).catch_up())
     for next_producer_id in (3000, 3999):
         metadata.publish(MetadataImage(next_producer_id=next_producer_id))

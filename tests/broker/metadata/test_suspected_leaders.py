@@ -19,7 +19,8 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import Endpoint, PeerEndpoint, RegisterBrokerRecord
 from metadata.replay import replay
 
-CLUSTER, SECRET = "cluster", b"a secret of thirty-two bytes ...."
+CLUSTER = "cluster"
+SECRET = b"a secret of thirty-two bytes ...."
 LIBRDKAFKA = ("confluent-kafka-python", "2.16.1-rdkafka-2.16.0")
 JAVA = ("apache-kafka-java", "4.2.0")
 TIMEOUT = 10.0
@@ -142,7 +143,8 @@ async def test_a_link_that_has_just_ended_counts_before_it_is_cleaned_up(cluster
 
 async def test_librdkafka_is_notified_of_the_loss_once_and_then_of_the_successor(cluster: Cluster) -> None:
     """Notified of both at once, librdkafka may leave the partition leaderless until its timer fires."""
-    connection, other = known_as(LIBRDKAFKA), known_as(LIBRDKAFKA)
+    connection = known_as(LIBRDKAFKA)
+    other = known_as(LIBRDKAFKA)
     await in_time(cluster.asks(connection))
     await cluster.kill()
     assert cluster.suspected.suspects(2)

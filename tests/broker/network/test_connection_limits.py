@@ -30,7 +30,9 @@ from kraft.server.system import open_files
 from tests.waiting import PATIENCE, until
 
 LIMITS = ConnectionLimits(max_frame=1_000_000, max_in_flight=4, max_idle=0.2)
-AT_ONCE, LATER, HOLD = b"a", b"l", b"h"
+AT_ONCE = b"a"
+LATER = b"l"
+HOLD = b"h"
 MEGABYTE = bytes(1_000_000)
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -226,7 +228,8 @@ async def test_large_requests_end_a_turn_however_little_time_they_take() -> None
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())
     _, writer = await asyncio.open_connection("127.0.0.1", port)
-    request, following = framed(bytes(REQUEST_BYTES_PER_TURN // 2)), b""
+    request = framed(bytes(REQUEST_BYTES_PER_TURN // 2))
+    following = b""
     # A client that has sent no more needs no pause, and its next request begins a new turn.
     for sent_ahead, expected in ((1, True), (1, False), (1, True), (0, True), (1, True), (1, False)):
         writer.write(request[len(following) :])
@@ -242,8 +245,10 @@ async def test_large_requests_end_a_turn_however_little_time_they_take() -> None
 )
 def test_a_request_that_arrives_in_a_bulk_turn_goes_before_the_next_turn(new_loop, monkeypatch) -> None:
     monkeypatch.setattr("kraft.server.broker.network.connection.REQUEST_BYTES_PER_TURN", LONG_REQUEST)
-    bulk, small = socket.socket(), socket.socket()
-    order, connections = [], {}
+    bulk = socket.socket()
+    small = socket.socket()
+    order = []
+    connections = {}
 
     def dispatch(connection: ClientConnection, frame: memoryview) -> None:
         order.append(name := "bulk" if len(frame) == LONG_REQUEST else "small")

@@ -10,7 +10,8 @@ from metadata.replay import replay
 
 
 def test_a_listener_has_its_own_limit_which_changes_while_running() -> None:
-    key, image = "listener.name.out.side-1.max.connections", MetadataImage()
+    key = "listener.name.out.side-1.max.connections"
+    image = MetadataImage()
     quotas = ConfiguredQuotas(BrokerConfiguration(1, {key: "1", "max.connections": "5"}), lambda: image)
     counts = ConnectionCounts()
     assert counts.add("OUT.SIDE-1", "::1", quotas("OUT.SIDE-1"))
@@ -21,7 +22,8 @@ def test_a_listener_has_its_own_limit_which_changes_while_running() -> None:
 
 def test_an_address_has_its_own_limit() -> None:
     static = {"max.connections.per.ip": "0", "max.connections.per.ip.overrides": "[::1]:1, 127.0.0.2:9"}
-    quota, counts = ConfiguredQuotas(BrokerConfiguration(1, static), MetadataImage)("A"), ConnectionCounts()
+    quota = ConfiguredQuotas(BrokerConfiguration(1, static), MetadataImage)("A")
+    counts = ConnectionCounts()
     assert [counts.add("A", address, quota) for address in ("::1", "::1", "127.0.0.1")] == [
         True,
         False,
@@ -31,7 +33,8 @@ def test_an_address_has_its_own_limit() -> None:
 
 def test_closed_connections_count_against_the_rate_for_a_second() -> None:
     static = {"max.connection.creation.rate": "1"}
-    quota, counts = ConfiguredQuotas(BrokerConfiguration(1, static), MetadataImage)("A"), ConnectionCounts()
+    quota = ConfiguredQuotas(BrokerConfiguration(1, static), MetadataImage)("A")
+    counts = ConnectionCounts()
     assert counts.room("A", quota, 0) == 1
     counts.add("A", "::1", quota)
     counts.remove("A", "::1")

@@ -13,15 +13,14 @@ def test_the_gates_depend_on_the_state_and_not_on_the_order_of_events() -> None:
     for events in itertools.permutations(("close", "lose", "hold", "release", "pause", "resume")):
         if events.index("release") < events.index("hold") or events.index("resume") < events.index("pause"):
             continue
-        flow, seen = FlowControl(), set()
+        flow = FlowControl()
+        seen = set()
         for event in events:
             getattr(flow, event)(*([Pause.LONG_REQUEST] if event in ("pause", "resume") else []))
             seen.add(event)
             flow.switch_reading(has_room=True)
-            is_held, is_paused = (
-                seen & {"hold", "release"} == {"hold"},
-                seen & {"pause", "resume"} == {"pause"},
-            )
+            is_held = seen & {"hold", "release"} == {"hold"}
+            is_paused = seen & {"pause", "resume"} == {"pause"}
             assert flow.may_start == (not (is_held or is_paused or seen & {"close", "lose"})), events
             assert flow.is_reading == (not is_paused), events
             assert (flow.life in WITHOUT_SOCKET) == ("lose" in seen), events

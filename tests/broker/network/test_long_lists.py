@@ -36,7 +36,8 @@ async def test_others_are_served_while_a_long_list_is_answered() -> None:
 
 
 async def test_nobody_works_for_a_client_that_has_left() -> None:
-    client, done = Client(), 0
+    client = Client()
+    done = 0
 
     async def leave(_: int) -> None:
         nonlocal done
@@ -49,7 +50,8 @@ async def test_nobody_works_for_a_client_that_has_left() -> None:
 
 
 async def test_long_ids_are_answered_one_at_a_time() -> None:
-    client, done = Client(), []
+    client = Client()
+    done = []
 
     async def leave(group_id: str) -> None:
         done.append(group_id[0])

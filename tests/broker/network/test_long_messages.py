@@ -86,7 +86,8 @@ def test_large_frames_arrive_without_copies() -> None:
     try:
         while stream:
             room = reader.get_buffer()[: len(stream)]
-            room[:], stream = stream[: len(room)], stream[len(room) :]
+            room[:] = stream[: len(room)]
+            stream = stream[len(room) :]
             reader.received(len(room))
             while (frame := reader.next_frame()) is not None:
                 assert frame == payloads.pop(0)

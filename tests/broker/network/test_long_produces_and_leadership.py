@@ -40,7 +40,8 @@ def lose_and_lead_again(partition: LocalReplica) -> None:
 async def test_a_batch_that_the_next_leader_lacks_is_not_acknowledged(
     change: Callable[[LocalReplica], None],
 ) -> None:
-    quick, packed = led_partition("quick"), led_partition("packed", compression_type="gzip")
+    quick = led_partition("quick")
+    packed = led_partition("packed", compression_type="gzip")
     response = OwnHandler(quick, packed).send(("quick", batch(10)), ("packed", batch(500_000)))
     assert (quick.log.end_offset, packed.log.end_offset) == (1, 0)
     change(quick)

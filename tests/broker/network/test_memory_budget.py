@@ -28,7 +28,9 @@ from tests.waiting import until
 
 RESPONSE = 1_020_000
 CLIENTS = 100
-LARGE_READ, SMALL_READ, JOIN = ApiKey.LIST_GROUPS, ApiKey.DESCRIBE_GROUPS, ApiKey.JOIN_GROUP
+LARGE_READ = ApiKey.LIST_GROUPS
+SMALL_READ = ApiKey.DESCRIBE_GROUPS
+JOIN = ApiKey.JOIN_GROUP
 
 
 def accounts(budget: MemoryBudget) -> list[MemoryAccount]:
@@ -46,7 +48,8 @@ class Server:
         self.listeners = Listeners(self._dispatch, ConnectionLimits(max_request_memory=MIN_BUDGET))
         self.budget = self.listeners.budget
         self.go_on = asyncio.Event()
-        self.received = self.started = 0
+        self.received = 0
+        self.started = 0
         self.clients: list[socket.socket] = []
 
     def _dispatch(self, connection: Any, frame: memoryview) -> Any:
@@ -66,7 +69,8 @@ class Server:
         self, key: ApiKey, count: int = 1, client_id: str = "", **fields: Any
     ) -> list[socket.socket]:
         """Send a request on each of `count` new connections, and wait until all have arrived."""
-        loop, expected = asyncio.get_running_loop(), self.received + count
+        loop = asyncio.get_running_loop()
+        expected = self.received + count
         for _ in range(count):
             with socket.create_server(("127.0.0.1", 0)) as listening:
                 client = socket.create_connection(listening.getsockname())
@@ -107,9 +111,11 @@ async def server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Server]:
 
 
 def test_the_accounts_stay_within_the_budget_and_each_keeps_its_guarantee() -> None:
-    chance, budget = random.Random(1), MemoryBudget(1600)
+    chance = random.Random(1)
+    budget = MemoryBudget(1600)
     for _ in range(5000):
-        account, size = chance.choice(accounts(budget)), chance.randint(1, 300)
+        account = chance.choice(accounts(budget))
+        size = chance.randint(1, 300)
         if chance.random() < 0.2:
             account.add(-chance.randint(0, account.used))
         elif account.has_room(size):
@@ -186,7 +192,8 @@ async def test_the_long_requests_of_frame_handlers_wait_in_order(server: Server)
 
 
 async def test_http_shares_the_budget_and_takes_over_spare_buffers(server: Server) -> None:
-    budget, http = server.budget, SharedMemory(server.budget.http)
+    budget = server.budget
+    http = SharedMemory(server.budget.http)
     with http.holding("User:a", budget.guaranteed // 2), budget.unread.holding(MIN_BUDGET):
         with pytest.raises(RestError, match=r"queued\.max\.request\.bytes"):
             http.check("User:a")

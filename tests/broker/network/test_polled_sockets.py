@@ -23,7 +23,9 @@ async def most_in_one_pass(count):
 
 
 async def send_and_leave_together():
-    requests, clients, shared = [], [], SharedByConnections(float, RequestMemory())
+    requests = []
+    clients = []
+    shared = SharedByConnections(float, RequestMemory())
 
     def connection():
         return ClientConnection("A", lambda *_: requests.append(1), ConnectionLimits(), shared)

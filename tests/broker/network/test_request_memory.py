@@ -162,7 +162,9 @@ class Slow:
 
 async def test_progress_is_measured_by_the_size() -> None:
     memory = RequestMemory(300_000_000)
-    trickles, flows, small = Slow(100_000_000), Slow(100_000_000, "b", "b"), Slow(200_000, "c", "c")
+    trickles = Slow(100_000_000)
+    flows = Slow(100_000_000, "b", "b")
+    small = Slow(200_000, "c", "c")
     for each in (trickles, flows, small):
         assert memory.take(each, each.size)
     memory.wait(Slow(1), 1)
@@ -249,7 +251,8 @@ async def test_a_stream_of_equal_requests_is_not_taken_for_a_stalled_request(
     connect: Connect, listeners: Listeners, size: int
 ) -> None:
     """Every read ends within a request, so the buffer is never empty."""
-    request, count = framed(bytes(size)), MIN_PROGRESS // size + 1
+    request = framed(bytes(size))
+    count = MIN_PROGRESS // size + 1
     memory = listeners._shared.memory
     reader, writer = await connect()
     writer.write(request[:50])
@@ -274,6 +277,7 @@ async def test_clients_that_stop_within_a_size_prefix_make_room(
 
 
 async def test_stalled_requests_of_the_largest_size_leave_room_for_ordinary_batches() -> None:
-    memory, largest = RequestMemory(), 100 * 1024 * 1024
+    memory = RequestMemory()
+    largest = 100 * 1024 * 1024
     assert sum(memory.take(Slow(largest), largest) for _ in range(10)) > 1
     assert all(memory.take(Slow(LARGE, "another"), LARGE) for _ in range(50))

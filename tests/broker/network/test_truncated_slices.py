@@ -22,7 +22,8 @@ from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import LogSlice
 
 HEADER = b"header"
-SMALL, LARGE = 1000, 2 * SENDFILE_FROM
+SMALL = 1000
+LARGE = 2 * SENDFILE_FROM
 MORE_THAN_SOCKETS_TAKE = 64 * 1024 * 1024
 
 

@@ -48,10 +48,12 @@ async def test_all_long_requests_share_the_budget_of_a_pass(work: Work) -> None:
     """The loop works on only one long request between two socket polls."""
     begun = [work.turns.begin(work.steps(str(each), 40)) for each in range(20)]
     assert all(isinstance(each, asyncio.Future) for each in begun)
-    longest, before = 0.0, work.time
+    longest = 0.0
+    before = work.time
     while len(work.turns):
         await asyncio.sleep(0)
-        longest, before = max(longest, work.time - before), work.time
+        longest = max(longest, work.time - before)
+        before = work.time
     assert longest <= PASS_BUDGET + 2 * STEP
     assert await asyncio.gather(*begun) == [str(each) for each in range(20)]  # type: ignore[arg-type]
 

@@ -131,7 +131,10 @@ class Slow:
 
 async def test_all_unread_responses_together_are_bounded() -> None:
     unread = UnreadResponses(MemoryBudget(14_500_000).unread)  # 10 MB are available
-    reads, stuck, smaller, last = Slow(6_000_000), Slow(5_000_000), Slow(4_000_000), Slow(1_000_000)
+    reads = Slow(6_000_000)
+    stuck = Slow(5_000_000)
+    smaller = Slow(4_000_000)
+    last = Slow(1_000_000)
     for each in (reads, stuck, smaller, last):
         unread.count(each)
     unread.disconnect_stalled()

@@ -158,7 +158,8 @@ async def test_half_arrived_requests_that_exceed_the_memory_all_finish(server: S
 
 
 async def test_small_responses_count_while_an_earlier_one_holds_them_back(server: Server) -> None:
-    unread, small = server.listeners.budget.unread, request("", 1)
+    unread = server.listeners.budget.unread
+    small = request("", 1)
     reader, _ = await server.send(request("late", 1) + small * 3)
     await until_quiet(server.listeners)
     assert unread.used == 3 * len(framed(checksum(small[4:])))

@@ -21,7 +21,8 @@ class Link:
     """Broker 1's link to the bench's controller. The first `lost` requests never arrive."""
 
     def __init__(self, bench: Bench, lost: int) -> None:
-        self._bench, self._lost = bench, lost
+        self._bench = bench
+        self._lost = lost
         self.broker_epoch = bench.brokers[1].epoch
         self.answered: list[int] = []
         """The number of changes in each request."""
@@ -49,7 +50,8 @@ def rejoining(partitions: int = 1, away: tuple[int, ...] = (3,)) -> Bench:
 
 async def send_all(bench: Bench, *, lost: int = 0) -> list[int]:
     """Send the proposals, while the broker gets no metadata. Returns the size of each answered request."""
-    link, outbox = Link(bench, lost), bench.brokers[1].replicas.outbox
+    link = Link(bench, lost)
+    outbox = bench.brokers[1].replicas.outbox
     proposals = len(outbox.isr_changes)
     updates = IsrUpdates(1, outbox, cast(Any, link), lambda: bench.now)
     task = asyncio.create_task(updates.run())

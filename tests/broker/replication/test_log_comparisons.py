@@ -20,7 +20,8 @@ from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.pace import apply_in_turns
 from tests.replication.conftest import WALL_MS, Bench, Broker
 
-LEADER, FOLLOWER = 1, 2
+LEADER = 1
+FOLLOWER = 2
 
 
 async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: None) -> None:
@@ -42,7 +43,8 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
         controller, lambda _: peer, clock, FetchSettings(), failures.append, disks
     )
     bench.lose_connection(FOLLOWER, LEADER)
-    fetcher, request = bench.brokers[FOLLOWER].replicas.fetchers[LEADER], bench.next_fetch(FOLLOWER, LEADER)
+    fetcher = bench.brokers[FOLLOWER].replicas.fetchers[LEADER]
+    request = bench.next_fetch(FOLLOWER, LEADER)
     if fetcher.uncompared:
         request = await manager._compared(fetcher, peer, request)
     before_fetch()
@@ -121,13 +123,15 @@ async def test_a_leader_of_an_older_epoch_does_not_make_the_follower_truncate() 
 
 async def test_the_event_loop_serves_others_between_truncations() -> None:
     """Each truncation syncs a file, and a former leader may have hundreds of diverged logs."""
-    partitions, bench = 5, Bench()
+    partitions = 5
+    bench = Bench()
     bench.create(*[(FOLLOWER, LEADER)] * partitions)
     for index in range(partitions):
         bench.produce(FOLLOWER, index=index)
     bench.fence(FOLLOWER)
     bench.apply_metadata()
-    fetching, seen = asyncio.create_task(exchange(bench)), [0]
+    fetching = asyncio.create_task(exchange(bench))
+    seen = [0]
     while not fetching.done():
         await asyncio.sleep(0)
         seen.append(len(bench.brokers[FOLLOWER].truncated))

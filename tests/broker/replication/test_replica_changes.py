@@ -65,7 +65,8 @@ class Broker:
     def __init__(self, storage: SlowStorage | None = None) -> None:
         self.storage = storage or SlowStorage()
         self.storage.make_directory(ROOT)
-        self.clock = clock = SteppingClock()
+        clock = SteppingClock()
+        self.clock = clock
         directories = LogDirectories(self.storage, [ROOT], clock)
         outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
         self.replicas = Replicas(

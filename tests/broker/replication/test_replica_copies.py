@@ -55,7 +55,8 @@ def serving() -> Fixture:
 
 
 def test_all_batches_are_given_piece_by_piece_also_above_the_high_watermark(serving: Fixture) -> None:
-    offset, found = 0, []
+    offset = 0
+    found = []
     while offset < 10:
         reply = serving.ask(*KEY, offset, 10)
         (part,) = reply.payload

@@ -25,7 +25,8 @@ from replication.settings import ReplicationSettings
 from tests.transport.conftest import CLIENT_ID, SERVER_ID, Loopback
 from tests.waiting import until
 
-LEADER, FOLLOWER = SERVER_ID, CLIENT_ID
+LEADER = SERVER_ID
+FOLLOWER = CLIENT_ID
 KEY = (bytes(16), 0)
 NOW_MS = 1_700_000_000_000
 RECORDS = 8

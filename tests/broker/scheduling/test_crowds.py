@@ -94,7 +94,8 @@ class Saturated:
     """A thousand producers with a backlog of quick requests. `started` has the keys in the order of turns."""
 
     def __init__(self):
-        self.time, self.started = Time(), []
+        self.time = Time()
+        self.started = []
         self.shared = SharedByConnections(self.time, RequestMemory())
 
     def dispatch(self, _connection, frame):
@@ -137,7 +138,8 @@ async def test_a_storm_of_urgent_requests_leaves_time_for_records():
 
 
 async def test_a_client_that_waits_for_its_turn_is_not_taken_for_stalled():
-    time, memory = Time(), RequestMemory()
+    time = Time()
+    memory = RequestMemory()
 
     def use_up_the_turn(*_):
         time.seconds += TURN
@@ -171,7 +173,8 @@ async def test_a_failure_in_a_queued_turn_closes_the_connection(monkeypatch):
 
 
 async def test_a_long_scan_gives_way_although_the_clock_stands_still():
-    seen, seen_at_first_pause = [], []
+    seen = []
+    seen_at_first_pause = []
     asyncio.get_running_loop().call_soon(lambda: seen_at_first_pause.append(len(seen)))
     async for item in in_turns(range(1000), SimpleNamespace(monotonic=float)):
         seen += [item]

@@ -25,7 +25,8 @@ class Busy(Account):
 
 class Loop:
     def __init__(self, *lanes):
-        self.shares, self.now = FairShares(), 0.0
+        self.shares = FairShares()
+        self.now = 0.0
         self.add(*lanes)
 
     def add(self, *lanes):
@@ -40,7 +41,8 @@ class Loop:
 
     def run(self, seconds):
         """The seconds that each lane gets."""
-        used, end = Counter(), self.now + seconds
+        used = Counter()
+        end = self.now + seconds
         while self.now < end:
             self.add(lane := self.turn())
             used[lane] += lane.cost
@@ -55,7 +57,8 @@ def test_classes_get_their_shares_however_many_lanes_they_have():
 
 
 def test_clients_get_equal_time_whatever_the_size_of_their_requests():
-    small, large = Busy(0.0001), Busy(0.01)
+    small = Busy(0.0001)
+    large = Busy(0.01)
     used = Loop(small, large).run(1)
     assert used[small] == pytest.approx(used[large], rel=0.03)
 
@@ -69,7 +72,8 @@ def test_a_rare_request_goes_ahead_of_busy_clients():
 
 
 def test_a_series_of_small_requests_is_quick_beside_busy_clients_and_a_storm_of_connections():
-    loop, doctor = Loop(*(Busy(0.002) for _ in range(300))), Busy(0.0003, queue=RequestQueue.OTHER)
+    loop = Loop(*(Busy(0.002) for _ in range(300)))
+    doctor = Busy(0.0003, queue=RequestQueue.OTHER)
     loop.run(1)
     loop.add(*(Busy(0.0002, queue=RequestQueue.URGENT) for _ in range(10)))
     began = loop.now
@@ -99,7 +103,8 @@ def test_idle_time_earns_no_credit(work_class):
 
 @pytest.mark.parametrize(("backlog", "factor"), [(0, 1), (1, MAX_WEIGHT), (100, MAX_WEIGHT)])
 def test_a_backlog_raises_the_share_of_a_job_up_to_a_limit(backlog, factor):
-    job, client = Busy(work_class=WorkClass.BACKGROUND), Busy()
+    job = Busy(work_class=WorkClass.BACKGROUND)
+    client = Busy()
     job.backlog = backlog
     used = Loop(job, client).run(2)
     assert used[job] / used[client] == pytest.approx(factor / SHARES[WorkClass.REQUESTS], rel=0.03)
@@ -121,7 +126,9 @@ def test_a_client_that_was_charged_for_a_stall_pays_only_once():
 
 
 def test_a_stream_of_new_connections_does_not_starve_an_old_one():
-    loop, old, turns = Loop(*(Busy() for _ in range(9))), Busy(), 0
+    loop = Loop(*(Busy() for _ in range(9)))
+    old = Busy()
+    turns = 0
     loop.add(old)
     for _ in range(500):
         is_old = loop.turn() is old

@@ -14,7 +14,8 @@ STEP = 0.0005
 
 class Time:
     def __init__(self):
-        self.seconds, self.steps = 0.0, []
+        self.seconds = 0.0
+        self.steps = []
 
     def __call__(self):
         return self.seconds
@@ -24,9 +25,11 @@ class Time:
         self.steps.append(name)
 
     async def longest_pass_until(self, steps):
-        longest = before = 0.0
+        longest = 0.0
+        before = 0.0
         while len(self.steps) < steps:
-            longest, before = max(longest, self.seconds - before), self.seconds
+            longest = max(longest, self.seconds - before)
+            before = self.seconds
             await asyncio.sleep(0)
         return longest
 
@@ -83,7 +86,8 @@ async def test_new_requests_do_not_overtake_a_queue_but_started_work_does(time):
 
 
 async def test_failed_and_cancelled_work_holds_up_nothing(time):
-    errors, lane = [], Lane(WorkClass.RESPONSES, time)
+    errors = []
+    lane = Lane(WorkClass.RESPONSES, time)
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context["exception"]))
     lane.run_later(lambda _: 1 / 0)
     lane.next_turn().cancel()

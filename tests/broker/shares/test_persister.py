@@ -21,7 +21,8 @@ class ManualClock(SystemClock):
 async def test_a_deletion_does_not_wait_for_the_timeout_of_an_initialization() -> None:
     clock = ManualClock()
     persister = lone_broker(clock).context.shares.manager.context.persister
-    new, old = ShareKey("group", UUID(int=3), 0), ShareKey("group", UUID(int=4), 0)
+    new = ShareKey("group", UUID(int=3), 0)
+    old = ShareKey("group", UUID(int=4), 0)
     changing = asyncio.create_task(persister.change({new: 0}, {old: None}))
     for _ in range(50):  # passes of the event loop, in which both commands begin
         await asyncio.wait([changing], timeout=0)

@@ -31,7 +31,10 @@ class Backup(MemoryStore):
 
     def __init__(self):
         super().__init__()
-        self.origin, self.reading, self.most_reading, self.failing = MemoryStore("origin"), 0, 0, ""
+        self.origin = MemoryStore("origin")
+        self.reading = 0
+        self.most_reading = 0
+        self.failing = ""
         self.inspection = Inspection(self.url, self.open, None)
 
     async def open(self, url):
@@ -131,7 +134,8 @@ async def test_an_origin_whose_objects_are_copied_gets_no_warning(backup):
 
 async def test_the_origin_stands_in_and_the_list_of_faults_has_a_limit(backup, monkeypatch):
     log = backup.log(2)
-    backup.origin.objects, backup.objects = backup.objects, {}
+    backup.origin.objects = backup.objects
+    backup.objects = {}
     backup.commit(("origin",), a=[log])
     found = await backup.verify()
     assert (found.damages, found.warnings) == ((), ("the restore point may need objects of origin",))

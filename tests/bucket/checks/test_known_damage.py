@@ -31,7 +31,9 @@ OFTEN = {"backup.verify.interval.ms": "2000"}
 
 def uploaded(brokers, settings, count=6, **configs):
     """A tiered topic whose records are all on the disks. Each batch has an object of its own."""
-    growth.SEGMENT_BYTES = packing.LARGE_BYTES = merging.LARGE_BYTES = 1000
+    growth.SEGMENT_BYTES = 1000
+    packing.LARGE_BYTES = 1000
+    merging.LARGE_BYTES = 1000
     scene = Scene(brokers, settings, **{"local_retention_ms": -2} | configs)
     scene.produce(range(count))
     back_up(scene.cluster)
@@ -47,7 +49,8 @@ def lose(scene, offset):
 
 
 def flip_a_bit(scene, offset):
-    objects, name = scene.cluster.store.objects, object_at(scene, offset)
+    objects = scene.cluster.store.objects
+    name = object_at(scene, offset)
     objects[name] = objects[name][:-1] + b"\x01"
 
 
@@ -64,7 +67,8 @@ def through(scene, broker, kind, argument):
 
 
 def verify(scene, broker):
-    step, found = VerifyStep(scene.cluster.image.bucket.restore_point), []
+    step = VerifyStep(scene.cluster.image.bucket.restore_point)
+    found = []
     while True:
         done = through(scene, broker, VERIFY_POINT, step)
         found += done.damages
@@ -131,7 +135,8 @@ def test_a_finding_ends_only_when_each_partition_that_needs_its_object_has_a_fin
 
 @forked
 def test_a_finding_ends_although_another_topic_needs_an_origin_that_fails():
-    scene, failing = uploaded(1, {}), set()
+    scene = uploaded(1, {})
+    failing = set()
     stores = scene.world.stores
     open_store = stores.open
     open_origin = FalseAnswers(stores, lambda _: Answer.REFUSED if failing else None).open
@@ -257,7 +262,8 @@ def test_followers_do_not_take_the_leadership_from_each_other_while_the_store_is
 def test_no_follower_takes_the_leadership_for_damage_without_records():
     scene = uploaded(3, ON_REQUEST)
     scene.set_store(Trouble.AWAY)
-    epoch, replica = scene.state.leader_epoch, scene.replicas[0]
+    epoch = scene.state.leader_epoch
+    replica = scene.replicas[0]
     mended = BucketDamage(UUID(bytes=replica.key[0]), 0, 0, 0, "", AWAITS_RESTORE_POINT, leader_start=6)
     order(scene.cluster, UpdateDamage(scene.cluster.image.bucket.url, (), (mended,)))
     scene.world.run_for(1)
@@ -266,7 +272,8 @@ def test_no_follower_takes_the_leadership_for_damage_without_records():
 
 @forked
 def test_a_repair_of_a_tiered_log_may_take_several_rounds():
-    member.UPLOAD_BUDGET = rounds.UPLOAD_BUDGET = 1.0
+    member.UPLOAD_BUDGET = 1.0
+    rounds.UPLOAD_BUDGET = 1.0
     scene = uploaded(1, {}, count=12)
     order(scene.cluster, setting(COPY_RATE, "2500"))
     lose(scene, 0)

@@ -82,7 +82,8 @@ def test_a_store_that_refuses_all_reads_for_a_while_costs_no_catalog_and_no_obje
 @forked
 def test_a_restore_skips_an_unreadable_object_only_while_the_backup_itself_is_readable():
     scene = uploaded(1, ON_REQUEST)
-    cluster, extent = scene.cluster, scene.remote.spans[0].content
+    cluster = scene.cluster
+    extent = scene.remote.spans[0].content
     access = cluster.broker(1).context.bucket.service.access
     source = RestoreSource(access, [cluster.url], cluster.image.bucket.catalog)
 

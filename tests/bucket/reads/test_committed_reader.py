@@ -12,7 +12,8 @@ from tests.bucket.reads.tiered_log import TieredLog
 
 def visible_offsets(reader):
     """The loop of the module's docstring."""
-    offset, visible = 0, []
+    offset = 0
+    visible = []
     while offset < reader.end:
         found = yield from reader.read(offset, 500)
         for batch in found.batches:

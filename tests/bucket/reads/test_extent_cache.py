@@ -47,7 +47,8 @@ class Cache(ExtentCache):
 
 
 def test_a_consumer_of_ten_times_more_partitions_than_fit_loads_each_segment_once() -> None:
-    cache, parts_left = Cache(10), Counter(dict.fromkeys(map(extent, range(100)), 4))
+    cache = Cache(10)
+    parts_left = Counter(dict.fromkeys(map(extent, range(100)), 4))
     for _ in range(41):
         for cached in filter(cache.has, +parts_left):
             parts_left[cached] -= 1
@@ -93,7 +94,8 @@ def test_requests_without_a_reader_are_limited_and_expire(seconds: float, loaded
 
 
 def test_each_cause_is_reported_once_and_ends() -> None:
-    noted, now = [], 0.0
+    noted = []
+    now = 0.0
     reported = problems.ReadProblems(lambda *note: noted.append(note), lambda: now)
     for number in [*range(100)] * 2:
         reported.failed(extent(number), MissingObjectError("missing"))

@@ -95,7 +95,8 @@ async def test_a_consumer_beside_a_stalled_client_a_queue_and_http(tmp_path: Pat
     monkeypatch.setenv("KRAFT_TIMEOUT", str(PATIENCE))
     async with cluster_in(tmp_path) as cluster:
         await cluster.start()
-        (node,), bootstrap = cluster.plan.nodes, cluster.plan.bootstrap
+        (node,) = cluster.plan.nodes
+        bootstrap = cluster.plan.bootstrap
         login = {"bootstrap.servers": bootstrap, "log_level": 0}
         await write_and_offload(login, tmp_path)
         parts = [FetchPartition("old", index, -1, 0, -1, -1, 1 << 30) for index in PARTITIONS]

@@ -39,8 +39,10 @@ from tests.chaos.children import in_a_child
 pytestmark = pytest.mark.cluster
 
 BATCH = build_batch([(1000, None, bytes(range(250)) * 200)])
-SERVED, NOTHING = (0, len(BATCH)), (0, 0)
-OLD, LOCAL = [("old", index) for index in range(3)], ("local", 0)
+SERVED = (0, len(BATCH))
+NOTHING = (0, 0)
+OLD = [("old", index) for index in range(3)]
+LOCAL = ("local", 0)
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1", "retention.ms": "-1"}
 
 
@@ -48,8 +50,10 @@ class Scene:
     """Each partition has one batch. `took` has the virtual seconds of the last request."""
 
     def __init__(self, settings=None, brokers=1):
-        cluster = self.cluster = scripted_cluster(settings, brokers=brokers)
-        self.world, self.took = cluster.world, 0.0
+        cluster = scripted_cluster(settings, brokers=brokers)
+        self.cluster = cluster
+        self.world = cluster.world
+        self.took = 0.0
         for name, configs in (("old", TIERED), ("local", {"retention.ms": "-1"})):
             shape = {"partitions": 3, "replication_factor": brokers, "configs": configs}
             cluster.do(partial(self._create, name, shape))
@@ -203,7 +207,8 @@ def the_depth_of_a_queue_does_not_wait_for_its_age():
 
 def a_mirror_compares_its_remote_records_with_a_slow_source():
     source = Scene()
-    world, copy = source.world, scripted_cluster(brokers=1, world=source.world)
+    world = source.world
+    copy = scripted_cluster(brokers=1, world=source.world)
     address = source.cluster.image.brokers[1].endpoint("PLAINTEXT")
     mirror = PutMirror(
         "m", MirrorSettings(("old",), replication_factor=1), MirrorSource(f"{address.host}:{address.port}")

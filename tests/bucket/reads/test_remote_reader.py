@@ -40,9 +40,11 @@ def write_at_random(tiered: TieredLog, chance: random.Random) -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_a_tiered_log_answers_as_it_did_from_the_disk(seed: int) -> None:
-    tiered, chance = TieredLog(), random.Random(seed)
+    tiered = TieredLog()
+    chance = random.Random(seed)
     write_at_random(tiered, chance)
-    start, end = chance.randrange(100), tiered.log.end_offset
+    start = chance.randrange(100)
+    end = tiered.log.end_offset
     searches = [(time_ms, chance.randint(start, end)) for time_ms in range(WALL_MS + 270, WALL_MS + 302)]
     searches += [(None, tiered.read(offset, 1).records.next_offset) for offset in range(start, end, 9)]
     local = TieredLog()
@@ -196,8 +198,10 @@ def test_a_search_finds_a_record_that_leaves_the_disk_meanwhile() -> None:
 
 
 def test_many_tiny_batches_are_found_in_steps() -> None:
-    batch, count = build_batch([(0, None, b"")]), 10 * BATCHES_PER_STEP
-    data, extent = bytearray(batch * count), Extent("data/1", 0, 0, 0)
+    batch = build_batch([(0, None, b"")])
+    count = 10 * BATCHES_PER_STEP
+    data = bytearray(batch * count)
+    extent = Extent("data/1", 0, 0, 0)
     for offset in range(count):
         stamp(data, offset * len(batch), offset, 0)
     assert len(list(find_batches(extent, data))) == 10
@@ -210,7 +214,8 @@ def test_a_queue_loses_no_task_and_no_dead_letter_while_the_objects_are_missing(
     tiered = TieredLog()
     tiered.send(b"first")
     tiered.transact(b"aborted", ControlType.ABORT)
-    objects, tiered.objects = tiered.fill(20).offload().objects, {}
+    objects = tiered.fill(20).offload().objects
+    tiered.objects = {}
 
     def take_all() -> tuple[list[tuple[int, int]], list[bytes | None]]:
         acquired = []

@@ -27,7 +27,10 @@ class TieredLog(Queue):
         super().__init__()
         self.log = self.replica.log
         self.log.config = replace(self.log.config, segment_bytes=1000)
-        self.objects, self.requests, self.failures, self.sequences = {}, [], [], {}
+        self.objects = {}
+        self.requests = []
+        self.failures = []
+        self.sequences = {}
         self.cache = ReadCache(capacity, lambda: None, lambda _, error: self.failures.append(str(error)))
         self.replica.outbox.remote_reader = partial(RemoteReader, self.cache)
 
@@ -56,9 +59,13 @@ class TieredLog(Queue):
 
     def offload(self, per_segment=3, *, without=(), kept=1):
         """Upload all batches but those at the offsets `without`, and keep `kept` local segments."""
-        log, content, spans, offset = self.log, self.log._content, [], 0
+        log = self.log
+        content = self.log._content
+        spans = []
+        offset = 0
         while (base := offset) < log.end_offset:
-            batches, aborted = [], AbortedTransactions()
+            batches = []
+            aborted = AbortedTransactions()
             for _ in range(per_segment):
                 if (found := log.read(offset, 1, up_to=log.end_offset)).size:
                     batches += [] if offset in without else [found.bytes()]

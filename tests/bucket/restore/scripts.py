@@ -67,17 +67,21 @@ def await_logs(cluster, but=()):
 
 def stored(log):
     """The bytes of a local log."""
-    found, offset = b"", log.local_start_offset
+    found = b""
+    offset = log.local_start_offset
     while offset < log.end_offset:
         piece = log.read(offset, 1 << 20, up_to=log.end_offset)
-        found, offset = found + bytes(piece.bytes()), piece.next_offset
+        found = found + bytes(piece.bytes())
+        offset = piece.next_offset
     return found
 
 
 def committed_values(log):
     """What a consumer with `read_committed` gets. No transaction may be open."""
     assert log.first_undecided() is None
-    data, values, aborting = stored(log), [], set()
+    data = stored(log)
+    values = []
+    aborting = set()
     aborted = log.aborted_transactions(log.start_offset, log.end_offset)
     for at, header in headers(data):
         if header.is_control:

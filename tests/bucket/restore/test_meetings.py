@@ -89,7 +89,8 @@ def a_cleaned_log_survives_a_power_loss_and_a_second_restore():
 
 def a_partition_moves_to_a_new_broker_during_its_restore():
     old_cluster = old_cluster_with_orders(rounds=2)
-    before, hidden = stored(leader(old_cluster).log), segments(old_cluster, "orders")[-1].content.object_name
+    before = stored(leader(old_cluster).log)
+    hidden = segments(old_cluster, "orders")[-1].content.object_name
     copy = old_cluster.store.objects.pop(hidden)
     cluster = restored(old_cluster)
     join(cluster, 12)
@@ -215,7 +216,8 @@ def a_lost_catalog_is_not_offered_for_skipping():
 
 def only_data_objects_are_copied_from_an_origin():
     old_cluster = old_cluster_with_orders(rounds=1, configs={"remote.storage.enable": "true"})
-    catalog, ((topic_id, topic),) = old_cluster.catalog, old_cluster.catalog.topics.items()
+    catalog = old_cluster.catalog
+    ((topic_id, topic),) = old_cluster.catalog.topics.items()
     (log,) = topic.partitions
     log = replace(log, spans=(replace(log.spans[0], aborted=Extent("keys/private.pem", 0, 0, 0)),))
     forged = replace(catalog, topics={topic_id: replace(topic, partitions=(log,))})

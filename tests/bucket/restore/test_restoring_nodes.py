@@ -82,7 +82,9 @@ async def check_schema_ids(machine, schema, old_id):
 
 
 async def test_a_secure_cluster_comes_back_with_all_that_it_had(tmp_path):
-    bucket, password, schema = tmp_path / "bucket", tmp_path / "password", tmp_path / "name.avsc"
+    bucket = tmp_path / "bucket"
+    password = tmp_path / "password"
+    schema = tmp_path / "name.avsc"
     password.write_text("a password of the shop")
     schema.write_text('"string"')
     views = (

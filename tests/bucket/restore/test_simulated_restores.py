@@ -49,9 +49,12 @@ PRODUCER = {"producer_id": 7, "producer_epoch": 0}
 
 def old_cluster_with_orders(brokers=1, rounds=3, configs=None):
     """Each record comes in a round of its own. Some records lie behind index pages."""
-    source.LARGE_BYTES = source.LARGE_TOGETHER = 1
-    spans.SPANS_PER_PAGE, growth.SEGMENT_BYTES = 3, 1
-    packing.LARGE_BYTES = merging.LARGE_BYTES = 1
+    source.LARGE_BYTES = 1
+    source.LARGE_TOGETHER = 1
+    spans.SPANS_PER_PAGE = 3
+    growth.SEGMENT_BYTES = 1
+    packing.LARGE_BYTES = 1
+    merging.LARGE_BYTES = 1
     old_cluster = scripted_cluster(brokers=brokers)
     create(old_cluster, "orders", factor=brokers, configs=configs)
     for number in range(rounds):
@@ -82,7 +85,8 @@ def refusal(cluster, method, *arguments):
 
 def a_dead_broker_does_not_hold_up_the_end_and_returns_with_all_records():
     old_cluster = old_cluster_with_orders(brokers=3, rounds=5)
-    before, epoch = stored(leader(old_cluster).log), leader(old_cluster).leader_epoch
+    before = stored(leader(old_cluster).log)
+    epoch = leader(old_cluster).leader_epoch
     objects = dict(old_cluster.store.objects)
     old_cluster.world.stores.faults.append(StoreFault(Trouble.AWAY, node_id=13))
     cluster = restored(old_cluster, 3)
@@ -105,7 +109,8 @@ def power_losses_at_any_moment_leave_no_short_log():
     assert segments(old_cluster, "orders")[0].height
     before = stored(leader(old_cluster).log)
     cluster = restored(old_cluster)
-    machine, losses = cluster.machines[11], 0
+    machine = cluster.machines[11]
+    losses = 0
     while restoring(cluster):
         cluster.world.run_for(0.03 * losses)
         machine.crash(power_lost=True)
@@ -168,7 +173,8 @@ def a_bad_object_stops_only_its_topic_until_either_remedy():
 
 
 def the_commands_for_several_damaged_topics_work_in_a_row():
-    old_cluster, names = old_cluster_with_orders(), ("a", "b", "c")
+    old_cluster = old_cluster_with_orders()
+    names = ("a", "b", "c")
     for name in names:
         create(old_cluster, name)
         append(old_cluster, name, b"x")
@@ -201,7 +207,8 @@ def a_log_without_room_waits_and_leaves_the_disk_to_other_topics():
     append(cluster, "orders", bytes(500_000))
     back_up(cluster)
     set_default(cluster, "log.dir.reserve.bytes", "0")
-    storage, problems = cluster.machines[1].storage, cluster.broker(1).context.bucket.service.access.problems
+    storage = cluster.machines[1].storage
+    problems = cluster.broker(1).context.bucket.service.access.problems
     storage.capacity = storage.used + 200_000
     ask(cluster, Side.call, RESTORE_TOPIC, RestoreTopic("orders", "copy"))
     cluster.world.until("no problem", lambda: "has no room" in problems.get("restore of copy", ""))
@@ -226,7 +233,8 @@ def a_tiered_topic_is_served_from_the_bucket():
 
 def a_deleted_topic_comes_back_from_one_read_of_a_catalog():
     cluster = old_cluster_with_orders(rounds=2, configs={"retention.ms": "-1"})
-    old_id, asked = leader(cluster).key[0], RestoreTopic("orders", "orders")
+    old_id = leader(cluster).key[0]
+    asked = RestoreTopic("orders", "orders")
     assert refusal(cluster, Side.call, RESTORE_TOPIC, asked).code is ErrorCode.TOPIC_ALREADY_EXISTS
     cluster.do(lambda client: Admin(client).delete_topic("orders"))
     for name in "abc":

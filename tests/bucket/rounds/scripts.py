@@ -80,7 +80,9 @@ def append_in_turn(cluster, indexes, seconds):
     """Send each record when the record before is acknowledged. Returns the waits."""
 
     async def work(client):
-        now, waits, turns = asyncio.get_running_loop().time, [], cycle(indexes)
+        now = asyncio.get_running_loop().time
+        waits = []
+        turns = cycle(indexes)
         while sum(waits) < seconds:
             began = now()
             await produce(client, next(turns))

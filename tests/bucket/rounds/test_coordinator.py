@@ -109,7 +109,9 @@ def test_a_broker_that_restarts_after_the_poll_leaves_its_partitions_behind():
     cluster = scripted_cluster(OFTEN)
     create(cluster, (1,), (2,))
     back_up(cluster)
-    take, polls, restarted = SnapshotTaker.take, [], asyncio.Event()
+    take = SnapshotTaker.take
+    polls = []
+    restarted = asyncio.Event()
 
     async def take_after_the_restart(taker, *arguments):
         polls.append(arguments)

@@ -66,7 +66,8 @@ def delete(cluster, topic="t"):
 
 def stop(cluster, *broker_ids):
     """Stop the brokers at once, as by SIGTERM. Returns the seconds until the last one has left."""
-    began, left = cluster.world.simulator.now, []
+    began = cluster.world.simulator.now
+    left = []
     for broker_id in broker_ids:
         cluster.machines[broker_id].process.leave(lambda: left.append(cluster.world.simulator.now))
     cluster.world.until("a broker does not stop", lambda: len(left) == len(broker_ids))

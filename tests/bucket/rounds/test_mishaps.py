@@ -149,7 +149,8 @@ def test_a_clone_on_the_same_prefix_is_named_and_deletes_nothing():
 @forked
 def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
     deletion_guard.allows = lambda *_: False  # as before level 12, when nobody writes signs of life
-    BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
+    BucketAccess._owner = owner_name("cloned", UUID(int=1))
+    expiry.LOOK_EVERY = 2.0
     scene = Scene(1)
     cluster = scene.cluster
     back_up(cluster)
@@ -184,7 +185,8 @@ def test_an_original_that_wakes_behind_a_clones_expiry_keeps_its_new_records():
 
 @forked
 def test_a_clone_is_named_long_before_any_expiry():
-    BucketAccess._owner, expiry.LOOK_EVERY = owner_name("cloned", UUID(int=1)), 2.0
+    BucketAccess._owner = owner_name("cloned", UUID(int=1))
+    expiry.LOOK_EVERY = 2.0
     cluster = scripted_cluster(brokers=1)
     clone = scripted_cluster({STORE_URL: cluster.url}, brokers=1, world=cluster.world)
     for twin in (cluster, clone):
@@ -216,10 +218,12 @@ def test_a_quiet_cluster_names_restore_points_from_the_future():
 
 @forked
 def test_a_long_upload_under_load_ends_with_a_restore_point():
-    member.UPLOAD_BUDGET = rounds.UPLOAD_BUDGET = 1.0
+    member.UPLOAD_BUDGET = 1.0
+    rounds.UPLOAD_BUDGET = 1.0
     scene = Scene(1, {COPY_RATE: "3000"})
     scene.produce(range(30))
-    ticket, replies = "", []
+    ticket = ""
+    replies = []
     for sequence in range(30, 90, 3):
         scene.produce(range(sequence, sequence + 3))
         replies.append(created := ask(scene.cluster, ticket))

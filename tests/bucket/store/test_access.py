@@ -21,7 +21,9 @@ from replication.backups.names import CatalogName
 from tests.broker.lone_broker import lone_broker
 from tests.waiting import until
 
-OWN, OTHER, TOPIC = "s3://logs/own", "s3://logs/other", UUID(int=5)
+OWN = "s3://logs/own"
+OTHER = "s3://logs/other"
+TOPIC = UUID(int=5)
 ORDERS = (TopicRecord("orders", TOPIC), PartitionRecord(0, TOPIC, (1,), (1,), 1, 0, 0))
 
 

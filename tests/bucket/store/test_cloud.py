@@ -123,7 +123,9 @@ async def test_a_silent_server_meets_both_timeouts(proxy, monkeypatch):
 
 
 async def test_a_private_authority_must_be_named(tmp_path, monkeypatch):
-    authority, context, seen = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), []
+    authority = trustme.CA()
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    seen = []
     authority.issue_cert("127.0.0.1").configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
 
@@ -195,7 +197,8 @@ else:
 async def test_neither_an_open_request_nor_a_fork_hangs_a_process(proxy):
     proxy.fault = Delayed(2 * PATIENCE)
     settings = LOGINS["s3"] | {STORE_ENDPOINT: proxy.endpoint, STORE_OPTIONS: "timeout=1h"}
-    program, pipe = FORKS_AND_STOPS.format(settings=settings), asyncio.subprocess.PIPE
+    program = FORKS_AND_STOPS.format(settings=settings)
+    pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(sys.executable, "-c", program, stdin=pipe, stderr=pipe)
     await until(lambda: proxy.requests)
     threads = map(int, os.listdir(f"/proc/{process.pid}/task"))

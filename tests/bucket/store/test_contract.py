@@ -38,7 +38,8 @@ from tests.waiting import PATIENCE, until
 pytestmark = pytest.mark.xdist_group("seaweed")
 
 PREFIX = "a b/100%25 ü+*"
-OURS, THEIRS = owner_name("shop", UUID(int=1)), owner_name("shop", UUID(int=2))
+OURS = owner_name("shop", UUID(int=1))
+THEIRS = owner_name("shop", UUID(int=2))
 
 
 @pytest.fixture(scope="module")
@@ -169,7 +170,8 @@ async def test_a_real_servers_refusal_is_named(seaweed, url, changed, words):
 
 @pytest.mark.tools
 async def test_a_reader_sees_a_put_whose_response_was_lost_and_changes_nothing(seaweed):
-    proxy, url = StoreProxy(seaweed.port), seaweed.url("lost")
+    proxy = StoreProxy(seaweed.port)
+    url = seaweed.url("lost")
     proxy.fault = LosingResponses()
     async with proxy.listening() as endpoint:
         writer = await open_store(url, seaweed.settings() | {STORE_ENDPOINT: endpoint})
@@ -190,7 +192,8 @@ class FlippingProxy(StoreProxy):
 
     async def _respond(self, head, body):
         if self.flips and head.startswith(b"PUT "):
-            self.flips, body = self.flips - 1, bytes([body[0] ^ 1]) + body[1:]
+            self.flips = self.flips - 1
+            body = bytes([body[0] ^ 1]) + body[1:]
         return await super()._respond(head, body)
 
 
@@ -198,7 +201,8 @@ class FlippingProxy(StoreProxy):
 @pytest.mark.parametrize("options", ["", "checksum_algorithm=sha256", "checksum_algorithm="])
 async def test_a_put_that_changes_on_its_way_to_a_real_server_is_sent_again(seaweed, options):
     """SeaweedFS 4.18 verifies neither a checksum nor a signed payload."""
-    proxy, data = FlippingProxy(seaweed.port), os.urandom(1 << 20)
+    proxy = FlippingProxy(seaweed.port)
+    data = os.urandom(1 << 20)
     async with proxy.listening() as endpoint:
         settings = seaweed.settings() | {STORE_ENDPOINT: endpoint, STORE_OPTIONS: options}
         store = await open_store(seaweed.url(uuid4().hex), settings)
@@ -214,7 +218,8 @@ async def test_a_put_that_changes_on_its_way_to_a_real_server_is_sent_again(seaw
 
 @pytest.mark.tools
 async def test_a_restored_cluster_serves_a_tiered_topic_to_its_end(seaweed, tmp_path):
-    url, values = seaweed.url("tiered"), [b"%03d," % number * 100_000 for number in range(12)]
+    url = seaweed.url("tiered")
+    values = [b"%03d," % number * 100_000 for number in range(12)]
     keys = seaweed.settings() | {STORE_URL: url}
     async with running_side(tmp_path / "origin", 1, keys) as old_cluster:
         await until(lambda: old_cluster.call(DESCRIBE_BACKUPS, Nothing()), lambda status: status.url)

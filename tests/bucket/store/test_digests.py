@@ -27,7 +27,9 @@ CLOUDS = [
     ("gs", {}),
     ("az", {}),
 ]
-CRC, SHA, SIGNATURE = "crc64nvme", "sha256", "signature"
+CRC = "crc64nvme"
+SHA = "sha256"
+SIGNATURE = "signature"
 ALL = (CRC, SHA, SIGNATURE)
 CHECKS = [ALL, (SHA, SIGNATURE), (SIGNATURE,), ()]
 
@@ -38,7 +40,8 @@ def no_retries(monkeypatch):
 
 
 def crc64nvme(data):
-    crc = ones = (1 << 64) - 1
+    crc = (1 << 64) - 1
+    ones = crc
     for byte in data:
         crc ^= byte
         for _ in range(8):
@@ -58,8 +61,12 @@ class BadNetworkStore:
     """
 
     def __init__(self, flips=0, *, checks=ALL, etag_is_md5=False, refuses=()):
-        self.flips, self.checks, self.etag_is_md5, self.refuses = flips, checks, etag_is_md5, dict(refuses)
-        self.content, self.requests = None, []
+        self.flips = flips
+        self.checks = checks
+        self.etag_is_md5 = etag_is_md5
+        self.refuses = dict(refuses)
+        self.content = None
+        self.requests = []
 
     async def respond(self, request):
         body = await request.read()
@@ -82,7 +89,8 @@ class BadNetworkStore:
             sent[SIGNATURE] = bytes.fromhex(signed)
         self.requests.append(tuple(sent))
         if self.flips:
-            self.flips, body = self.flips - 1, bytes([body[0] ^ 1]) + body[1:]
+            self.flips = self.flips - 1
+            body = bytes([body[0] ^ 1]) + body[1:]
         for kind, digest in sent.items():
             if kind in self.refuses:
                 return refusal(*self.refuses[kind])

@@ -21,7 +21,8 @@ async def store(tmp_path):
 
 
 async def test_a_file_is_private_and_synced_before_it_has_its_name(store, tmp_path, monkeypatch):
-    path, synced = tmp_path / "shop/data/a", []
+    path = tmp_path / "shop/data/a"
+    synced = []
     monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file).st_ino, path.exists())))
     await store.put("data/a", b"x")
     file, folder, root, volume = (entry.stat().st_ino for entry in (path, *path.parents[:3]))
@@ -119,7 +120,8 @@ async def test_a_deletion_removes_the_files_of_crashed_puts(store, tmp_path):
 
 
 async def test_a_hanging_volume_takes_few_threads_and_no_caller(store, tmp_path, monkeypatch):
-    back, hanging = threading.Event(), set()
+    back = threading.Event()
+    hanging = set()
     monkeypatch.setattr(os, "fsync", lambda _: (hanging.add(threading.current_thread()), back.wait(PATIENCE)))
     monkeypatch.setattr(directory, "TIMEOUT", 0.01)
     for number in range(directory.MAX_THREADS + 3):

@@ -19,7 +19,8 @@ from replication.backups.catalog import Catalog
 from replication.backups.names import CatalogName
 from replication.backups.secret_records import PUBLIC_RECORDS
 
-KEY, BROKER = "0f" * 32, ConfigResourceType.BROKER
+KEY = "0f" * 32
+BROKER = ConfigResourceType.BROKER
 PUBLIC = (
     records.MetadataIdRecord(UUID(int=7)),
     ConfigRecord(BROKER, "", "log.retention.ms", "5"),

@@ -30,7 +30,8 @@ async def test_an_application_goes_on_after_a_restore_with_each_output_once(tmp_
     assert judgement.held, list(judgement.lines())
 
     ((requested, lost),) = run.scene.schedule.stage.bucket.losses
-    requested, lost = requested - run.scene.began, lost - run.scene.began
+    requested = requested - run.scene.began
+    lost = lost - run.scene.began
     acknowledged = [event for event in events if getattr(event, "outcome", None) is Outcome.ACKNOWLEDGED]
     assert any(isinstance(event, Ended) and event.commit and event.at > lost for event in acknowledged)
 

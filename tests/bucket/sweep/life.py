@@ -33,7 +33,9 @@ class Life:
     """Record 0 ends up only in the point `draft`, record 1 only in `audit`, and the others in the topic."""
 
     def __init__(self, choose):
-        signs.LATE_PUT_MS = late_puts.LATE_PUT_MS = 2000  # shortens the waits before a deletion
+        # Shortens the waits before a deletion.
+        signs.LATE_PUT_MS = 2000
+        late_puts.LATE_PUT_MS = 2000
         self.world = World(Plan(0))
         self.world.stores.open = FalseAnswers(self.world.stores, choose).open
         self.reader = ObjectReader(self.world.stores.ever_put)
@@ -44,7 +46,8 @@ class Life:
         self.world.stores.on_delete.append(self.check_deletion)
 
     def run(self):
-        scene, cluster = self.scene, self.cluster
+        scene = self.scene
+        cluster = self.cluster
         self.produce(4)
         self.keep("draft")
         scene.delete_records(1)
@@ -101,7 +104,8 @@ class Life:
 
     def check_deletion(self, _url, deleted):
         """No object of a kept point, or of a catalog that has not expired, is ever deleted."""
-        objects, bucket = self.world.stores.ever_put, self.cluster.image.bucket
+        objects = self.world.stores.ever_put
+        bucket = self.cluster.image.bucket
         for name in filter(None, map(CatalogName.parse, objects)):
             if name.kept_as in self.kept or not (name.kept_as or bucket.has_expired(str(name), name.number)):
                 needed = {str(name)}.union(
@@ -110,7 +114,8 @@ class Life:
                 assert deleted not in needed, f"{deleted} is deleted, and {name} needs it"
 
     def check_end(self):
-        scene, objects = self.scene, self.cluster.store.objects
+        scene = self.scene
+        objects = self.cluster.store.objects
         scene.until_all_logs_have(start=2, local_start=self.end, end=self.end)
         assert self.retry(lambda: scene.read(2)) == [*range(2, self.end)]
         self.retry(lambda: not call(scene, CHECK_BACKUPS, Nothing()).problems)

@@ -42,7 +42,8 @@ class Sweep:
 
     def _fork(self, trial):
         """Returns True in the child, and False in the parent when the child has ended."""
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         readable, writable = os.pipe()
         if not (pid := os.fork()):
             # asyncio forgets the loop and the task in a child.

@@ -30,6 +30,7 @@ def offload_to(log, limit, *, urgently=False):
     """Offload while a catalog has the whole log."""
     if due := log.close_due_segments(limit, NOW_MS + 1000, urgently=urgently):
         sync(log)
-        known, log.remote = log.remote, RemoteLog(log.start_offset, log.end_offset, epochs=epochs_of(log))
+        known = log.remote
+        log.remote = RemoteLog(log.start_offset, log.end_offset, epochs=epochs_of(log))
         log.offload(due, limit, 100)
         log.remote = known

@@ -31,7 +31,8 @@ class Scene:
 
     def __init__(self, brokers=3, settings=None, world=None, **configs):
         self.cluster = scripted_cluster(settings, brokers=brokers, world=world)
-        self.world, self.machines = self.cluster.world, self.cluster.machines
+        self.world = self.cluster.world
+        self.machines = self.cluster.machines
         shape = {"partitions": 1, "replication_factor": brokers, "configs": _dotted(CONFIGS | configs)}
         self.cluster.do(lambda client: Admin(client).create_topic(TOPIC, **shape))
         self.until_in_sync()

@@ -18,7 +18,8 @@ NOW_MS = 2000
 
 
 def expire(*, start=0, limit=20_000, finished_end=0, has_times=True, remote_bytes=None, gap=0, **config):
-    pages, reads = [], []
+    pages = []
+    reads = []
 
     def add(page):
         pages.append(page)

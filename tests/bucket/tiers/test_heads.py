@@ -24,7 +24,8 @@ def bench():
     bench.unfence(2)
     bench.apply_metadata()
     leader = bench.partition(1)
-    leader.log.config = bench.partition(2).log.config = TIERED
+    leader.log.config = TIERED
+    bench.partition(2).log.config = TIERED
     place_topic_holds(leader, leader.settings)
     for number in range(19):
         append(leader.log, number, leader.leader_epoch)
@@ -61,7 +62,8 @@ def test_a_leader_without_a_catalog_sends_all_that_its_disk_has(bench):
 
 def test_the_head_of_a_former_leader_is_ignored(bench):
     follower = bench.partition(2)
-    role, head = follower.role, head_after_refusal(bench)
+    role = follower.role
+    head = head_after_refusal(bench)
     bench.fence(1)
     bench.apply_metadata()
     assert not skip_head(follower, role, head)

@@ -83,7 +83,8 @@ def test_a_move_to_a_bucket_that_cannot_be_read_changes_nothing_and_can_be_cance
 @forked
 def test_an_interrupted_move_goes_on_and_replaces_the_copies_that_were_harmed_meanwhile(restarts):
     scene = offloaded(2)
-    cluster, new = scene.cluster, scene.world.stores[NEW]
+    cluster = scene.cluster
+    new = scene.world.stores[NEW]
     lost, changed, intact = (object_at(scene, offset) for offset in range(3))
     with unreadable("catalogs/"):
         order(cluster, setting(STORE_URL, NEW))
@@ -201,8 +202,10 @@ def test_before_the_upgrade_is_finalized_the_old_bucket_serves_until_the_copies_
 @pytest.mark.parametrize("seed", range(12))
 @forked
 def test_moves_and_cancellations_amid_crashes_and_store_faults_lose_no_record(seed):
-    rng, scene = Random(seed), offloaded(2, {"backup.interval.ms": "300", "backup.retention.ms": "3000"})
-    cluster, end = scene.cluster, 18
+    rng = Random(seed)
+    scene = offloaded(2, {"backup.interval.ms": "300", "backup.retention.ms": "3000"})
+    cluster = scene.cluster
+    end = 18
     all_urls = cluster.url, NEW, "s3://logs/third"
     for sequence in range(6, end):
         scene.produce([sequence])

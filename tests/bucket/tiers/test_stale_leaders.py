@@ -50,7 +50,8 @@ def test_the_preview_says_what_waiting_saves_and_the_dropped_records_stay_until_
     dropped = errors["backup.records_dropped"]
     assert (dropped["offset"], dropped["end"], dropped["point"] >= copies.point) == (2, 6, True)
 
-    cluster, point = scene.cluster, dropped["point"]
+    cluster = scene.cluster
+    point = dropped["point"]
     advice = f"`kraft backups release dropped-{point} --execute`"
     assert advice in problems(cluster)
     scene.machines[leader].start()

@@ -76,7 +76,9 @@ def a_flushed_head_expires_after_a_threads_sync():
     scene = Scene(2, flush_messages=1)
     scene.produce(range(4))
     scene.until_all_logs_have(start=0, local_start=4, end=4)
-    log, loop, starts = scene.replicas[0].log, scene.machines[scene.state.leader].process.loop, []
+    log = scene.replicas[0].log
+    loop = scene.machines[scene.state.leader].process.loop
+    starts = []
     wake_runner = log.changes._wake_runner
 
     def note_start_and_wake():
@@ -137,7 +139,8 @@ def flushed_logs_offload_and_skip_their_heads_without_a_sync_on_the_loop():
 
 def hold_syncs(scene, replica):
     """Queue a sync that blocks a log's appends. Returns the list whose emptying ends that sync."""
-    held, names = [True], DirectoryNames(scene.machines[replica.local_id].storage, replica.log.directory)
+    held = [True]
+    names = DirectoryNames(scene.machines[replica.local_id].storage, replica.log.directory)
     change = (names for _ in iter(lambda: bool(held), False))
     scene.machines[replica.local_id].process.loop.call_soon(
         replica.log.changes.submit, change, ChangeKind.BARRIER
@@ -192,7 +195,8 @@ def lost_files_and_an_absent_store_do_not_move_the_start():
     scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.delete_records(1)
     scene.world.until("the catalog keeps its start", lambda: scene.remote.start_offset == 1)
-    machine, directory = scene.machines[1], scene.replicas[0].log.directory
+    machine = scene.machines[1]
+    directory = scene.replicas[0].log.directory
     scene.set_store(Trouble.AWAY)
     machine.crash(power_lost=True)
     for name in (MANIFEST, LEADER_EPOCHS):

@@ -30,7 +30,8 @@ pytestmark = pytest.mark.cluster
 class Copy(Scene):
     def __init__(self, source):
         self.cluster = scripted_cluster({"default.replication.factor": "1"}, brokers=1, world=source.world)
-        self.world, self.machines = source.world, source.machines | self.cluster.machines
+        self.world = source.world
+        self.machines = source.machines | self.cluster.machines
         self.call(mirrors.PUT_MIRROR, PutMirror(MIRROR, SETTINGS, MirrorSource(f"{host(1)}:{KAFKA_PORT}")))
         self.world.until("the topic is not copied", lambda: TOPIC in self.cluster.image.topics)
         self.until_in_sync()
@@ -105,7 +106,8 @@ def moved_story():
     scene.produce(range(6))
     scene.until_all_logs_have(start=0, local_start=6, end=6)
     scene.delete_records(1)
-    log, kind = scene.replicas[0].log, AlterReplicaLogDirsRequest.AlterReplicaLogDir
+    log = scene.replicas[0].log
+    kind = AlterReplicaLogDirsRequest.AlterReplicaLogDir
     (target,) = (disk for disk in DISKS if not log.directory.startswith(disk))
     move = kind(str(Path(target).absolute()), [kind.AlterReplicaLogDirTopic(TOPIC, [0])])
     scene.ask(ApiKey.ALTER_REPLICA_LOG_DIRS, AlterReplicaLogDirsRequest([move]))

@@ -30,7 +30,8 @@ def do_all(steps):
 
 
 def restarted(replica, how, lost=()):
-    log, storage = replica.log, replica.storage
+    log = replica.log
+    storage = replica.storage
     if how == "summary":
         log.prepare_summary()
     for file in log.take_expired_files(NOW_MS, urgently=True):
@@ -77,7 +78,8 @@ def test_a_missing_first_segment_is_damage_that_a_replica_repairs(lost):
 
 def after_each_power_loss(prepare, change):
     for operations in itertools.count():
-        replica, is_done = prepare(storage := disk_with(DIRECTORY, operations)), False
+        replica = prepare(storage := disk_with(DIRECTORY, operations))
+        is_done = False
         storage.lose_power_after(operations)
         with contextlib.suppress(PowerLossError):
             change(replica.log)

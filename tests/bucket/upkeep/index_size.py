@@ -41,7 +41,8 @@ async def main() -> None:
     log = RemoteLog(0, SEGMENTS * RECORDS, folded(spans, add_page))
     tracemalloc.start()
     reached = {extent.object_name async for extent in reached_extents(read, [log], set())}
-    peak, stored = tracemalloc.get_traced_memory()[1], sum(map(len, pages.values()))
+    peak = tracemalloc.get_traced_memory()[1]
+    stored = sum(map(len, pages.values()))
     print(f"{len(reached):,} objects; index pages: {stored / 1e6:.1f} MB; peak memory: {peak / 1e6:.1f} MB")
 
 

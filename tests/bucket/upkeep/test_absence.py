@@ -180,7 +180,8 @@ def test_a_requested_point_leaves_a_clone_that_has_signed_only_once():
 @forked
 def test_a_clone_that_was_seen_alive_is_never_followed():
     scene = offloaded()
-    cluster, shared = scene.cluster, scene.cluster.image.bucket.catalog
+    cluster = scene.cluster
+    shared = scene.cluster.image.bucket.catalog
     for number in range(5):
         cluster.store.objects[f"alive/1-60000-clone{number}"] = b""
         scene.world.run_for(1.2)
@@ -261,7 +262,8 @@ def test_a_store_that_refuses_deletions_is_reported():
         raise BucketError("403 AccessDenied")
 
     cluster = scripted_cluster(SHORT | {"backup.retention.ms": "8000"}, brokers=1)
-    delete, stores._NodeStore.delete = stores._NodeStore.delete, refuse
+    delete = stores._NodeStore.delete
+    stores._NodeStore.delete = refuse
     cluster.world.run_for(6)
     assert "the store refuses deletions" in problems(cluster)
     stores._NodeStore.delete = delete
@@ -284,7 +286,8 @@ def test_a_failed_keep_takes_back_only_its_own_copy():
     keep(scene, "audit")
     objects = scene.cluster.store.objects
     (source,) = (name for name in objects if "audit" in name)
-    before, number = set(objects), kept(scene)["audit"]
+    before = set(objects)
+    number = kept(scene)["audit"]
     scene.world.stores.on_put.append(lambda _, name: "second" in name and scene.world.stores.lost.add(source))
     assert "expired in the meantime" in refusal(scene, KEEP_POINT, KeepPoint("second", number))
     assert (before <= objects.keys(), list(kept(scene))) == (True, ["audit"])
@@ -295,7 +298,9 @@ def test_a_failed_keep_takes_back_only_its_own_copy():
 def test_a_slow_keep_does_not_take_back_a_point_that_another_coordinator_has_recorded(obstacle):
     scene = offloaded({})
     keep(scene, "audit")
-    cluster, put, answer = scene.cluster, stores._NodeStore.put, asyncio.Event()
+    cluster = scene.cluster
+    put = stores._NodeStore.put
+    answer = asyncio.Event()
 
     async def put_with_late_answer(store, name, data):
         await put(store, name, data)

@@ -15,14 +15,16 @@ from tests.bucket.upkeep.test_forgetting import send
 
 pytestmark = pytest.mark.cluster
 
-INTERVAL, ROUNDS_PER_RETENTION = 0.2, 40
+INTERVAL = 0.2
+ROUNDS_PER_RETENTION = 40
 SCALE = 16
 """All sizes are so many times smaller than real ones. The busy topic stands for 200 kB in a round."""
 
 
 def ratio(cluster):
     """The bytes of all objects, over those of the distinct batches in all restore points."""
-    reader, catalogs = ObjectReader(cluster.store.objects), points(cluster)
+    reader = ObjectReader(cluster.store.objects)
+    catalogs = points(cluster)
     logs = {log for catalog in catalogs for log in catalog.remote_logs()}
     needed = {batch for log in logs for batch in reader.batches(log)}
     return sum(map(len, cluster.store.objects.values())) / sum(map(len, needed))
@@ -36,7 +38,8 @@ def ratio(cluster):
 def test_the_bucket_is_at_most_twice_the_data_that_its_points_need(retention_times):
     retention_ms = str(round(INTERVAL * ROUNDS_PER_RETENTION * 1000))
     settings = {"backup.interval.ms": str(round(INTERVAL * 1000)), "backup.retention.ms": retention_ms}
-    large_bytes, chance = packing.LARGE_BYTES // SCALE, random.Random(1)
+    large_bytes = packing.LARGE_BYTES // SCALE
+    chance = random.Random(1)
     with replaced([(packing, "LARGE_BYTES", large_bytes), (merging, "LARGE_BYTES", large_bytes)]):
         cluster = scripted_cluster(settings, brokers=1)
         for number in range(100):

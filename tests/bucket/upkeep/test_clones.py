@@ -69,7 +69,8 @@ def test_a_full_bucket_that_takes_no_sign_of_life_still_has_a_remedy(is_restarte
     cluster = scripted_cluster(SHORT | {BACKUP_RETENTION: "8000"}, brokers=1)
     create(cluster, (1,))
     keep_busy(cluster, 3)
-    objects, count = cluster.store.objects, len(points(cluster))
+    objects = cluster.store.objects
+    count = len(points(cluster))
     cluster.world.stores.capacity = 0
     if is_restarted:
         restart(cluster, 1)

@@ -155,7 +155,8 @@ def test_brokers_warn_when_compaction_ends_and_while_a_missed_cleaning_stops_con
     create(cluster, "people", factor=1, configs={"cleanup.policy": "compact", "retention.ms": "-1"})
     write(cluster, "people", (b"person", SECRET), (b"person", None))
     alter(cluster, "people", {"cleanup.policy": "delete"})
-    topic_id, (log,) = cluster.image.topics.by_name["people"].topic_id, logs(cluster)
+    topic_id = cluster.image.topics.by_name["people"].topic_id
+    (log,) = logs(cluster)
     order(cluster, RecordCleanings((LastCleaningRecord(topic_id, 0, 2, log.epoch_at(1)),)))
     cluster.world.run_for(3.0)
     events = [entry.getMessage() for entry in handler.buffer]
@@ -164,10 +165,8 @@ def test_brokers_warn_when_compaction_ends_and_while_a_missed_cleaning_stops_con
 
 
 def add_stray(cluster, broker_id, topic_id, data, suffix):
-    storage, directory = (
-        cluster.machines[broker_id].disk.storage,
-        f"{LOG_DIR}/people-0.{topic_id.hex}{suffix}",
-    )
+    storage = cluster.machines[broker_id].disk.storage
+    directory = f"{LOG_DIR}/people-0.{topic_id.hex}{suffix}"
     storage.make_directory(directory)
     write_whole(storage, f"{directory}/{0:020}.log", data)
     return partial(storage.exists, directory)
@@ -180,7 +179,8 @@ def test_a_stray_log_follows_an_erasure_unless_it_may_be_the_only_copy_of_other_
     cluster = scripted_cluster(SETTINGS, brokers=2)
     create(cluster, "people", configs={"segment.ms": "2000", "retention.ms": "-1"})
     write(cluster, "people", (None, SECRET), (None, b"a neighbour"))
-    topic_id, log = cluster.image.topics.by_name["people"].topic_id, logs(cluster)[0]
+    topic_id = cluster.image.topics.by_name["people"].topic_id
+    log = logs(cluster)[0]
     same = log.read(0, 10_000, up_to=2).bytes()
     short, other = (bytearray(build_batch([(0, None, b"lost")] * count)) for count in (1, 2))
     for batch in (short, other):

@@ -99,7 +99,8 @@ def test_a_refused_expiry_speaks_of_a_restore_only_if_a_topic_is_being_restored(
 
 def test_a_catalog_whose_predecessor_is_not_listed_keeps_its_objects():
     third = after(NAMES[1], 3, 300)
-    later, failed_attempt = [third, after(third, 4, 400)], NAMES[1]._replace(token="b")
+    later = [third, after(third, 4, 400)]
+    failed_attempt = NAMES[1]._replace(token="b")
     assert after_gaps([NAMES[1], *later], 2) == []
     assert after_gaps([failed_attempt, *later], 2) == [third]
 

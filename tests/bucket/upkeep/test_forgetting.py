@@ -174,7 +174,8 @@ def test_the_schedule_keeps_the_first_point_of_the_last_periods_that_have_one():
         CatalogName(number, day * DAY_MS + number, "a", True) for number, day in enumerate((1, 1, 9, 40))
     ]
     counts = dict.fromkeys(KEEP_PERIODS, 0) | {"daily": 2, "monthly": 2}
-    stale, yearly = points[0].kept_copy("b", "daily-1970-01-02"), points[0].kept_copy("c", "yearly-1970")
+    stale = points[0].kept_copy("b", "daily-1970-01-02")
+    yearly = points[0].kept_copy("c", "yearly-1970")
     plan = plan_schedule([*points, stale, yearly, points[0].kept_copy("d", "mine")], counts)
     assert {name: point.number for name, point in plan.keep.items()} == {
         "daily-1970-01-10": 2,

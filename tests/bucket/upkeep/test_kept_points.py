@@ -138,7 +138,8 @@ def test_a_release_by_the_schedule_waits_out_a_restart_without_a_problem():
 @pytest.mark.parametrize("token", ["0", "z"])
 def test_a_number_chooses_the_kept_copy_and_a_time_chooses_the_original(token):
     original = CatalogName(5, 1000, "m", True)
-    copy, of_a_clone = original.kept_copy(token, "audit"), CatalogName(5, 2000, "n", True)
+    copy = original.kept_copy(token, "audit")
+    of_a_clone = CatalogName(5, 2000, "n", True)
     assert choose_catalog("url", sorted([original, copy])) == original
     names = sorted([original, copy, of_a_clone])
     assert choose_catalog("url", names, number=5) == attempts_at(names, 5)[0] == copy

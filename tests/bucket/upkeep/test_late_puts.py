@@ -13,7 +13,8 @@ pytestmark = pytest.mark.cluster
 
 def delay_next_catalog():
     """Let the next put of a catalog fail. The result then gets the name and the bytes of that put."""
-    put, delayed = stores._NodeStore.put, {}
+    put = stores._NodeStore.put
+    delayed = {}
 
     async def put_late(store, name, data):
         if name.startswith("catalogs/") and not delayed:
@@ -31,7 +32,8 @@ def test_a_catalog_that_arrives_late_finds_its_objects(coordinator_dies):
     cluster = scripted_cluster({"backup.interval.ms": "100", "backup.retention.ms": "0"}, brokers=1)
     create(cluster, (1,))
     back_up(cluster)
-    delayed, world = delay_next_catalog(), cluster.world
+    delayed = delay_next_catalog()
+    world = cluster.world
     append(cluster, 0)
     world.until("no catalog is put", lambda: delayed)
     arrival = world.simulator.now + max(stores.LATE)

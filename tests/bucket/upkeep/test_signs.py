@@ -43,7 +43,8 @@ def test_only_a_proven_copy_is_asked_to_wait_for_the_whole_retention():
 
 
 def test_a_coordinator_knows_any_number_of_its_own_signs_and_none_of_a_running_copy():
-    own, copy = OwnSigns(1, "m"), OwnSigns(1, "m")
+    own = OwnSigns(1, "m")
+    copy = OwnSigns(1, "m")
     pairs = [(own.next(3000, "a"), copy.next(3000, "b")) for _ in range(2 * REMEMBERED_SIGNS)]
     signs = [first for first, _ in pairs]
     assert own.among({*signs, pairs[-1][1], sign("l1"), sign("n")}) == signs

@@ -35,7 +35,9 @@ def test_differences_give_the_bytes_back(pieces, data):
 
 
 def test_layers_follow_producers_that_come_change_and_expire():
-    chance, epochs, layers = random.Random(1), dict.fromkeys(range(200), 0), []
+    chance = random.Random(1)
+    epochs = dict.fromkeys(range(200), 0)
+    layers = []
     for round_number in range(300):
         for producer_id in chance.sample(range(300), chance.choice((0, 1, 5))):
             if epochs.pop(producer_id, None) is None or chance.random() < 0.5:

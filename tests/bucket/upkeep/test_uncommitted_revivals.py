@@ -38,10 +38,12 @@ class CatalogPuts:
 
 
 def fail_the_revival_and_delete_its_topic(failure):
-    world, puts = World(Plan(0)), CatalogPuts()
+    world = World(Plan(0))
+    puts = CatalogPuts()
     world.stores.open = FalseAnswers(world.stores, puts.choose).open
     cluster = scripted_cluster(SETTINGS, brokers=1, world=world)
-    objects, reader = cluster.store.objects, ObjectReader(world.stores.ever_put)
+    objects = cluster.store.objects
+    reader = ObjectReader(world.stores.ever_put)
 
     def check_stored_catalogs(_url, _name):
         for name in filter(CatalogName.parse, objects):
@@ -73,7 +75,8 @@ def fail_the_revival_and_delete_its_topic(failure):
 
 
 def damage_a_failed_attempt():
-    world, puts = World(Plan(0)), CatalogPuts()
+    world = World(Plan(0))
+    puts = CatalogPuts()
     world.stores.open = FalseAnswers(world.stores, puts.choose).open
     cluster = scripted_cluster(SETTINGS | {"backup.retention.ms": "30000"}, brokers=1, world=world)
     create(cluster, "orders")
@@ -81,7 +84,8 @@ def damage_a_failed_attempt():
     append(cluster, "orders", b"an order")
     back_up(cluster)
     world.run_for(25.0)
-    puts.is_refusing, puts.next_answer = True, Answer.EMPTY
+    puts.is_refusing = True
+    puts.next_answer = Answer.EMPTY
     append(cluster, "orders", b"another order")
     world.until("no round begins", lambda: puts.answered)
     puts.is_refusing = False

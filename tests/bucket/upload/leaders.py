@@ -47,7 +47,9 @@ class SlowStore(MemoryStore):
     def __init__(self):
         super().__init__()
         self.on_put = lambda _: False
-        self.puts = self.in_flight = self.most_in_flight = 0
+        self.puts = 0
+        self.in_flight = 0
+        self.most_in_flight = 0
 
     async def put(self, name, data):
         self.puts += 1
@@ -76,11 +78,14 @@ class SlowStore(MemoryStore):
 
 class Leader:
     def __init__(self, settings=()):
-        self.simulator, self.store, self.hosted = Simulator(), SlowStore(), Hosted()
+        self.simulator = Simulator()
+        self.store = SlowStore()
+        self.hosted = Hosted()
         self.loop = ProcessLoop(self.simulator, "broker", self._in_thread)
         self.on_thread = lambda: None
         self.storage = MemoryStorage(random.Random(1))
-        self.replicas, self.number = [], 1
+        self.replicas = []
+        self.number = 1
         configuration = BrokerConfiguration(1, dict(settings))
         base = replace(lone_broker(self)._base, replicas=self.hosted, configuration=configuration)
         self.access = BucketAccess(base, self._open, on_catalog=lambda: None)
@@ -112,8 +117,10 @@ class Leader:
         """A leading replica. With the `key` of another replica, the new replica takes over."""
         key = key or (UUID(int=len(self.replicas) + 1).bytes, 0)
         log = Log.open(self.storage, f"/data/{len(self.replicas)}", config or LogConfig(), now_ms=NOW_MS)
-        settings, outbox = ReplicationSettings(has_bucket=True), PendingWork(lambda: None, lambda _: None)
-        self.hosted.partitions[key] = replica = LocalReplica("t", key, log, 1, settings, outbox)
+        settings = ReplicationSettings(has_bucket=True)
+        outbox = PendingWork(lambda: None, lambda _: None)
+        replica = LocalReplica("t", key, log, 1, settings, outbox)
+        self.hosted.partitions[key] = replica
         place_topic_holds(replica, settings)
         self.replicas.append(replica)
         elect(replica)
@@ -195,10 +202,12 @@ def retain(replica, now_ms=NOW_MS):
 
 
 def local_batches(log, offset=0):
-    data, offset = b"", max(offset, log.local_start_offset)
+    data = b""
+    offset = max(offset, log.local_start_offset)
     while offset < log.end_offset:
         found = log.read(offset, 10**9, up_to=log.end_offset)
-        data, offset = data + found.bytes(), found.next_offset
+        data = data + found.bytes()
+        offset = found.next_offset
     return data
 
 

@@ -8,7 +8,8 @@ from tests.bucket.rounds.scripts import ends, forked
 
 pytestmark = pytest.mark.cluster
 
-SMALL, LARGE = 400_000, 700_000
+SMALL = 400_000
+LARGE = 700_000
 
 
 @forked

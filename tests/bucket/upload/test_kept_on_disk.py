@@ -45,7 +45,8 @@ def test_records_stay_until_the_store_returns_or_the_bucket_is_off(policy, turns
 
 async def test_a_new_bucket_stops_a_running_cleaning():
     broker = Broker()
-    stopped, other = broker.host("stopped"), broker.host("other")
+    stopped = broker.host("stopped")
+    other = broker.host("other")
 
     def by_key(key):
         if stopped.log._content.rewriting:

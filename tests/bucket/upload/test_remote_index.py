@@ -21,7 +21,8 @@ from tests.example_counts import scaled
 @settings(max_examples=scaled(50))
 @given(st.binary(min_size=1), st.integers(0))
 def test_an_extent_refuses_truncated_and_changed_bytes(data, bit):
-    extent, changed = NewObject("data/1").add(data), bytearray(data)
+    extent = NewObject("data/1").add(data)
+    changed = bytearray(data)
     extent.verify(data)
     changed[bit // 8 % len(data)] ^= 1 << bit % 8
     for wrong in (changed, data[:-1]):
@@ -33,7 +34,11 @@ def test_an_extent_refuses_truncated_and_changed_bytes(data, bit):
 @settings(max_examples=scaled(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(st.tuples(st.sampled_from(["add", "add", "head", "tail"]), st.integers(1, 30)), max_size=15))
 def test_the_tree_has_the_segments_of_a_list(changes):
-    store, names, spans, start, end = SlowStore(), count(), (), 0, 0
+    store = SlowStore()
+    names = count()
+    spans = ()
+    start = 0
+    end = 0
 
     def add(data):
         store.objects[name := str(next(names))] = data
@@ -74,8 +79,10 @@ def epochs(*choices):
 @settings(max_examples=scaled(300))
 @given(epochs(0, 1, 2), epochs(2, 3, 5), epochs(2, 4, 6), st.integers(0, 6), st.integers(0, 6))
 def test_logs_agree_up_to_their_last_common_record(common, own, other, own_start, other_start):
-    own, other = common + own, common + other
-    own_start, other_start = min(own_start, len(own)), min(other_start, len(other))
+    own = common + own
+    other = common + other
+    own_start = min(own_start, len(own))
+    other_start = min(other_start, len(other))
     equal = len(list(takewhile(lambda pair: pair[0] == pair[1], zip(own, other, strict=False))))
     remote = RemoteLog(own_start, len(own), epochs=epochs_of(own, own_start))
     agreed = remote.agreed_end(epochs_of(other, other_start), len(other))

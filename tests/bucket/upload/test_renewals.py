@@ -51,7 +51,8 @@ def stored_bytes(broker):
 def test_a_changed_key_costs_at_most_its_remote_segment(broker, first_key, limit):
     fill_keys(replica := broker.host(COMPACTED))
     assert broker.round()
-    before, keys = stored_bytes(broker), range(first_key, first_key + KEYS, 10)
+    before = stored_bytes(broker)
+    keys = range(first_key, first_key + KEYS, 10)
     for key in keys:
         write(replica, b"%d" % key, bytes(100))
         assert broker.round()

@@ -26,7 +26,9 @@ pytestmark = pytest.mark.usefixtures("small_limits")
 
 def outcomes(data, start):
     """The committed records, the (producer, offset) of the aborted records, and the open producers."""
-    committed, aborted, pending = [], set(), {}
+    committed = []
+    aborted = set()
+    pending = {}
     for position, header in headers(data):
         if marker := control_of(data, position, header):
             ended = pending.pop(header.producer_id, [])
@@ -56,7 +58,9 @@ class FickleCache(PageCache):
 
 class History:
     def __init__(self, seed, config):
-        self.rng, self.broker, self.config = random.Random(seed), Leader(), config
+        self.rng = random.Random(seed)
+        self.broker = Leader()
+        self.config = config
         self.broker.storage.cache = FickleCache(self.rng)
         first = self.broker.host(config)
         self.pair = first, self.broker.host(config, first.key)
@@ -64,9 +68,13 @@ class History:
         self.objects = set()
 
     def write(self):
-        rng, end = self.rng, self.pair[0].log.end_offset
-        producer, kind = rng.choice((-1, -1, 1, 2)), rng.choice((None, *ControlType))
-        key, value, count = b"%d" % rng.randrange(8), rng.choice((None, b"%d" % end)), rng.randint(1, 2)
+        rng = self.rng
+        end = self.pair[0].log.end_offset
+        producer = rng.choice((-1, -1, 1, 2))
+        kind = rng.choice((None, *ControlType))
+        key = b"%d" % rng.randrange(8)
+        value = rng.choice((None, b"%d" % end))
+        count = rng.randint(1, 2)
         for replica in self.pair:
             if producer > 0 and kind in (ControlType.ABORT, ControlType.COMMIT):
                 end_transaction(replica, producer, kind)
@@ -107,8 +115,10 @@ class History:
         self.rng.choices(changes, (40, 10, 1, 2, 0.5))[0]()
 
     def round(self, *, is_calm=False):
-        broker, rng = self.broker, self.rng
-        snapshots, written = broker.snapshot(), self.written
+        broker = self.broker
+        rng = self.rng
+        snapshots = broker.snapshot()
+        written = self.written
         for _ in range(0 if is_calm else rng.choice((0, 0, 15))):
             self.change()
         broker.store.on_put = lambda _: not is_calm and (self.change() or rng.random() < 0.1)
@@ -117,7 +127,8 @@ class History:
         if not is_calm and rng.random() < 0.1:
             broker.upload(snapshots, budget)
             return
-        is_whole, remote = broker.round(snapshots, budget), self.pair[0].log.remote
+        is_whole = broker.round(snapshots, budget)
+        remote = self.pair[0].log.remote
         assert is_whole or not is_calm
         assert broker.access.problems.get("upload") in (None, "the store is away")
         self.check_objects(remote)
@@ -125,17 +136,20 @@ class History:
             self.check(remote, written, *snapshots.values())
 
     def check_objects(self, remote):
-        store, logs = self.broker.store, filter(None, (remote, remote.renewal))
+        store = self.broker.store
+        logs = filter(None, (remote, remote.renewal))
         names = {span.content.object_name for log in logs for span in store.segments(log)}
         assert names <= store.objects.keys()
         assert all(name.startswith(f"data/{self.broker.number - 1:012}") for name in names - self.objects)
         self.objects = names
 
     def check(self, remote, written, snapshot):
-        store, start = self.broker.store, snapshot.start_offset
+        store = self.broker.store
+        start = snapshot.start_offset
         assert (remote.start_offset, remote.end_offset) == (start, snapshot.end_offset)
         data = store.batches(remote)
-        (committed, aborted, _), (expected, _, undecided) = outcomes(data, start), outcomes(written, start)
+        (committed, aborted, _) = outcomes(data, start)
+        (expected, _, undecided) = outcomes(written, start)
         assert table(committed) == table(expected)
         assert self.config.compacts or (committed == expected and written.endswith(data))
         snapshot = merge_layers([store.read(layer) for layer in remote.producer_layers])

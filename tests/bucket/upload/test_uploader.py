@@ -71,7 +71,8 @@ def test_a_slow_partition_has_few_segments(broker):
 
 @small
 def test_a_backlog_has_few_bytes_in_flight_and_shares_no_object(broker):
-    large, tiny = broker.host(), broker.host()
+    large = broker.host()
+    tiny = broker.host()
     fill(large, 400)
     fill(tiny, 1)
     assert broker.round()
@@ -92,7 +93,8 @@ def test_short_budgets_go_to_all_logs_in_turn(broker):
 
 def test_the_rate_holds_across_rounds():
     broker = Leader({COPY_RATE: "1000000"})
-    replica, began = broker.host(), broker.monotonic()
+    replica = broker.host()
+    began = broker.monotonic()
     fill(replica, 100, size=99_000)
     assert [broker.round(budget=3.5) for _ in range(3)] == [False, False, True]
     assert 8.5 < broker.monotonic() - began < 10
@@ -127,7 +129,8 @@ def test_records_that_are_deleted_after_the_snapshot_point_reach_the_bucket(brok
     replica = broker.host(SHORT_SEGMENTS)
     for _ in range(3):
         fill(replica, 40)
-        snapshots, data = broker.snapshot(), local_batches(replica.log)
+        snapshots = broker.snapshot()
+        data = local_batches(replica.log)
         replica.log.request_start(replica.high_watermark)
         broker.store.on_put = lambda _: retain(replica)
         assert broker.round(snapshots)
@@ -154,7 +157,8 @@ def test_only_deleted_records_leave_the_disk_while_the_store_is_away(broker):
 @pytest.mark.parametrize("batch", [0, 3, 7])
 @pytest.mark.parametrize("byte", [3, 7, 9, 11, 15, 16, 19, 26, 70])
 def test_a_damaged_batch_is_reported_and_stops_only_its_log(broker, batch, byte):
-    replica, other = broker.host(SHORT_SEGMENTS), broker.host()
+    replica = broker.host(SHORT_SEGMENTS)
+    other = broker.host()
     fill(replica, 8)
     fill(other, 1)
     intact = local_batches(replica.log)
@@ -173,7 +177,8 @@ def test_a_damaged_batch_is_reported_and_stops_only_its_log(broker, batch, byte)
 
 @small
 def test_a_log_that_moves_is_uploaded_and_a_deleted_log_is_not(broker):
-    moved, deleted = broker.host(SHORT_SEGMENTS), broker.host(SHORT_SEGMENTS)
+    moved = broker.host(SHORT_SEGMENTS)
+    deleted = broker.host(SHORT_SEGMENTS)
     fill(moved, 40)
     fill(deleted, 40)
 
@@ -219,7 +224,8 @@ def test_a_repair_needs_no_other_segment(broker):
     fill(replica := broker.host(), 40)
     assert broker.round()
     *_, before, last = broker.store.segments(replica.log.remote)
-    name, position = before.content.object_name, before.content.position
+    name = before.content.object_name
+    position = before.content.position
     damaged = bytearray(broker.store.objects[name])
     damaged[position] ^= 1
     broker.store.objects[name] = bytes(damaged)
@@ -241,7 +247,8 @@ def test_a_lost_index_page_does_not_stop_the_log_start(broker):
 def test_an_unfinished_repair_keeps_the_records_that_other_replicas_may_have_offloaded(broker):
     fill(replica := broker.host(LogConfig(remote_storage_enable=True)), 40)
     assert broker.round()
-    broker.access.damaged[replica.key], broker.store.puts = 4, 0
+    broker.access.damaged[replica.key] = 4
+    broker.store.puts = 0
     broker.store.on_put = lambda number: number == 3
     assert not broker.round()
     assert uploaded_end(replica) == 40
@@ -256,7 +263,8 @@ def test_no_renewal_replaces_records_that_are_offloaded_meanwhile(broker):
     log = replica.log
     log.config = LogConfig(remote_storage_enable=True)
     fill(replica, 100)
-    log.remote = remote = replace(log.remote, renewal=RemoteLog())
+    remote = replace(log.remote, renewal=RemoteLog())
+    log.remote = remote
     broker.access.catalog.topics[replica.key[0]] = CatalogTopic("t", (remote,))
 
     def offload(_):
@@ -290,7 +298,9 @@ def test_tiered_records_stay_and_lost_tiered_records_leave_a_gap(broker):
 
 @small
 def test_a_compacted_log_is_renewed_over_several_whole_rounds(broker):
-    replica, sizes, renewing = broker.host(COMPACTED), [], 0
+    replica = broker.host(COMPACTED)
+    sizes = []
+    renewing = 0
     for number in range(300):
         write(replica, b"%d" % (number % 20))
         clean(replica)
@@ -344,7 +354,8 @@ def test_a_leader_that_has_purged_a_tombstone_does_not_continue_an_older_copy(br
 
 def test_a_point_is_not_whole_if_its_records_were_erased_before_their_upload(broker):
     write(replica := broker.host(), count=3)
-    log, snapshots = replica.log, broker.snapshot()
+    log = replica.log
+    snapshots = broker.snapshot()
     log.request_start(1)
     run(log.erasure.prepare(1))
     log.sync()

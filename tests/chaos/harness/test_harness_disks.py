@@ -62,7 +62,8 @@ async def test_a_full_disk_takes_nothing_more_in_a_log_although_closed_segments_
     (node,) = plan.nodes
     log = tmp_path / node.name / "t-0"
     log.mkdir(parents=True)
-    closed, active = log / f"{0:020}.log", log / f"{1000:020}.log"
+    closed = log / f"{0:020}.log"
+    active = log / f"{1000:020}.log"
     closed.write_bytes(bytes(1000))
     active.write_bytes(bytes(100))
     process = ManagedProcess("writer", [sys.executable, "-c", WRITER, str(active)], tmp_path / "writer.log")

@@ -150,7 +150,8 @@ def test_a_pace_spreads_all_records_over_partitions_and_time() -> None:
     )
     assert decode_task(encode_task(task)) == task
     pace = Pace(task, 0.0)
-    bursts, now = [], 0.0
+    bursts = []
+    now = 0.0
     while not pace.finished:
         burst = pace.next_burst(now)
         if burst is None:

@@ -155,7 +155,8 @@ def test_report_and_last_line_say_held_only_for_a_checked_run(
 
 
 def test_the_evidence_of_a_failed_run_is_kept(tmp_path: Path) -> None:
-    clients, nodes = tmp_path / "data" / "clients", tmp_path / "data" / "nodes"
+    clients = tmp_path / "data" / "clients"
+    nodes = tmp_path / "data" / "nodes"
     clients.mkdir(parents=True)
     nodes.mkdir()
     (nodes / "broker-1.log").write_text("all is well")

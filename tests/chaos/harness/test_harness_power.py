@@ -51,7 +51,8 @@ def test_a_power_loss_leaves_a_state_since_the_last_sync(
     volume, directory = disk()
     node = volume.create(directory, "log", 0o644, 0.0)
     volume.node(directory).sync()
-    moments, model = [b""], b""
+    moments = [b""]
+    model = b""
     for step, position, data in steps:
         match step:
             case "write":

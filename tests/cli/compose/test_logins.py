@@ -113,7 +113,8 @@ def test_containers_meet_the_logins_of_the_file_but_no_unsigned_token_passes(tmp
     plain = {"sasl.mechanism": "PLAIN", "sasl.password": "pw"}
     flags = ("--port", "9092", "--compose", ".", "--container-host", OTHER_ADDRESS, "--rest-port", str(rest))
     with dev_cluster(*flags, temporary=tmp_path) as (_, printed):
-        twin, url = f"{OTHER_ADDRESS}:{inner}", f"http://{OTHER_ADDRESS}:{http}"
+        twin = f"{OTHER_ADDRESS}:{inner}"
+        url = f"http://{OTHER_ADDRESS}:{http}"
         assert advertised_at(f"localhost:{outer}", oauth) == f"localhost:{outer}"
         assert advertised_at(twin, {**plain, "sasl.username": "ann"}) == twin
         assert "Invalid username" in advertised_at(twin, {**plain, "sasl.username": "outer"})

@@ -70,7 +70,8 @@ def test_nodes_belong_together_if_they_name_the_same_zookeeper_or_controller(tmp
 
 
 def test_listeners_move_to_loopback(tmp_path):
-    published, proxied = reserve_port(), reserve_port()
+    published = reserve_port()
+    proxied = reserve_port()
     advertised = f"IN://kafka:9092,PROXIED://localhost:{proxied},OUT://192.0.2.1:{proxied + 1}"
     variables = f"KAFKA_ADVERTISED_LISTENERS: '{advertised}', {plain('IN', 'PROXIED', 'OUT')}"
     node = kafka(variables, f"ports: ['{published}:{proxied + 1}']")

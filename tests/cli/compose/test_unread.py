@@ -7,7 +7,8 @@ import pytest
 from kraft.server.config import ConfigError
 from tests.cli.compose.files import PLAIN_ENTRY, file_of, kafka, listeners_in, planned, settings_of
 
-START, RUN = "/opt/kafka/bin/kafka-server-start.sh", "exec /etc/kafka/docker/run"
+START = "/opt/kafka/bin/kafka-server-start.sh"
+RUN = "exec /etc/kafka/docker/run"
 SECURED = f"""
     listeners=SASL_PLAINTEXT://:9092
     sasl.enabled.mechanisms=PLAIN

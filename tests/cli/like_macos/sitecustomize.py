@@ -26,7 +26,8 @@ LINUX_ONLY = {
 }
 OPEN_MAX = 10240
 
-linux_sendfile, linux_setrlimit = os.sendfile, resource.setrlimit
+linux_sendfile = os.sendfile
+linux_setrlimit = resource.setrlimit
 
 
 class Library(ctypes.CDLL):
@@ -58,7 +59,9 @@ for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
 os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
-ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
+ctypes.CDLL = Library
+os.sendfile = sendfile
+resource.setrlimit = setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 sys.addaudithook(refuse_forks_and_proc)
 sys.modules["uvloop"] = None  # its Linux build uses epoll

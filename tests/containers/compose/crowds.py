@@ -8,14 +8,18 @@ from concurrent.futures import ThreadPoolExecutor
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-PRODUCERS, CONSUMERS, PARTITIONS, PATIENCE = 250, 20, 12, 240
+PRODUCERS = 250
+CONSUMERS = 20
+PARTITIONS = 12
+PATIENCE = 240
 SETTINGS = {"bootstrap.servers": sys.argv[1], "log_level": 0}
 
 
 def write() -> int:
     errors: list[object] = []
     producers = [Producer(SETTINGS | {"enable.idempotence": True}) for _ in range(PRODUCERS)]
-    value, deadline = os.urandom(900_000), time.monotonic() + PATIENCE
+    value = os.urandom(900_000)
+    deadline = time.monotonic() + PATIENCE
     for number, each in enumerate(producers * 2):
         each.produce(
             "crowd", value, partition=number % PARTITIONS, on_delivery=lambda error, _: errors.append(error)
@@ -28,7 +32,8 @@ def write() -> int:
 def read(expected: int) -> int:
     consumer = Consumer(SETTINGS | {"group.id": "unused", "enable.auto.commit": False})
     consumer.assign([TopicPartition("crowd", each, 0) for each in range(PARTITIONS)])
-    count, deadline = 0, time.monotonic() + PATIENCE
+    count = 0
+    deadline = time.monotonic() + PATIENCE
     while count < expected and time.monotonic() < deadline:
         count += sum(not each.error() for each in consumer.consume(10, 0.5))
     consumer.close()

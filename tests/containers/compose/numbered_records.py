@@ -25,7 +25,8 @@ def get(settings: dict[str, str]) -> list[int]:
     consumer = Consumer(
         {**settings, "group.id": TOPIC, "enable.partition.eof": True, "enable.auto.commit": False}
     )
-    unread, numbers = set(consumer.list_topics(TOPIC, TIMEOUT).topics[TOPIC].partitions), []
+    unread = set(consumer.list_topics(TOPIC, TIMEOUT).topics[TOPIC].partitions)
+    numbers = []
     consumer.assign([TopicPartition(TOPIC, each, OFFSET_BEGINNING) for each in unread])
     while unread and (record := consumer.poll(TIMEOUT)) is not None:
         if not record.error():

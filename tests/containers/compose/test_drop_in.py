@@ -45,7 +45,8 @@ def nodes_of(document: dict[str, Any]) -> list[str]:
 
 
 def start(project: Project, document: dict[str, Any]) -> None:
-    job, services = document["x-test"].get("job"), document["services"]
+    job = document["x-test"].get("job")
+    services = document["services"]
     stand_ins = {name: services[name] | ZOOKEEPER for name in zookeepers_of(document)}
     project.write(document | {"services": services | stand_ins})
     project.compose("up", "--detach", *(() if job else ("--wait",)))

@@ -5,9 +5,16 @@ import socketserver
 import struct
 import threading
 
-CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, PING, CLOSE = 1, 2, 4, 5, 8, 11, -11
+CREATE = 1
+DELETE = 2
+GET_DATA = 4
+SET_DATA = 5
+GET_CHILDREN = 8
+PING = 11
+CLOSE = -11
 STATUS = bytes(68)
-NO_NODE, NODE_EXISTS = -101, -110
+NO_NODE = -101
+NODE_EXISTS = -110
 
 
 def sized(data: bytes) -> bytes:
@@ -20,7 +27,8 @@ def split(data: bytes) -> tuple[bytes, bytes]:
 
 
 class StandIn(socketserver.ThreadingTCPServer):
-    daemon_threads = allow_reuse_address = True
+    daemon_threads = True
+    allow_reuse_address = True
 
     def __init__(self, address: tuple[str, int]) -> None:
         super().__init__(address, Session)
@@ -48,7 +56,8 @@ class Session(socketserver.StreamRequestHandler):
         return self.rfile.read(int.from_bytes(self.rfile.read(4), "big"))
 
     def answer(self, operation: int, path: bytes, rest: bytes) -> tuple[int, bytes]:
-        znodes, owners = self.server.znodes, self.server.owners
+        znodes = self.server.znodes
+        owners = self.server.owners
         if operation == CLOSE:
             for each in [each for each, owner in owners.items() if owner is self]:
                 del znodes[each], owners[each]

@@ -195,7 +195,8 @@ def test_a_secure_pod_serves_outside_grows_and_is_reinstalled(new_namespace: New
 
 
 def test_restored_volumes_stay_out_of_the_original_cluster(new_namespace: NewNamespace) -> None:
-    live, drill = new_namespace("live"), new_namespace("drill")
+    live = new_namespace("live")
+    drill = new_namespace("drill")
     for each in (live, drill):
         each.kubectl("create", "secret", "generic", "own", "--from-literal=join-secret=0123456789abcdef")
     values = SMALL | {"identity": {"secretName": "own"}}

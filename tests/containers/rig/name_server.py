@@ -44,7 +44,8 @@ def names(_period: int) -> dict[str, list[str]]:
 
 
 def answer(query: bytes) -> bytes:
-    at, labels = HEADER_BYTES, []
+    at = HEADER_BYTES
+    labels = []
     while length := query[at]:
         labels.append(query[at + 1 : at + 1 + length].decode().lower())
         at += 1 + length

@@ -22,7 +22,8 @@ def assign(name: str, members: list[Assignee], topics: dict[bytes, int]) -> dict
     return run(in_steps(ASSIGNORS[name](members, topics)))
 
 
-assign_range, assign_uniform = partial(assign, "range"), partial(assign, "uniform")
+assign_range = partial(assign, "range")
+assign_uniform = partial(assign, "uniform")
 
 
 def members_of(subscriptions: dict[str, frozenset[bytes]], had: dict[str, PartitionSet]) -> list[Assignee]:
@@ -81,7 +82,8 @@ def test_uniform_moves_no_more_than_it_has_to(before: set[str], after: set[str])
     topics = frozenset(TOPICS)
     first = assign_uniform(members_of(dict.fromkeys(before, topics), {}), TOPICS)
     second = assign_uniform(members_of(dict.fromkeys(after, topics), first), TOPICS)
-    stay, share = before & after, sum(TOPICS.values()) // len(after)
+    stay = before & after
+    share = sum(TOPICS.values()) // len(after)
     have = sorted((len(first[name]) for name in stay), reverse=True)
     extra = sum(TOPICS.values()) % len(after)
     least = sum(max(0, count - share - (position < extra)) for position, count in enumerate(have))

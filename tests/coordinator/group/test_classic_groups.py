@@ -444,7 +444,8 @@ def test_a_group_of_static_members_that_are_away_costs_no_time(groups: Any) -> N
     groups.sync(static, 1, instance_id="i", assignments={static: b"all"})
     other, _ = groups.enter(**fields)
     groups.leave((other, None))
-    now, now_ms = groups.clock.now, groups.clock.now_ms
+    now = groups.clock.now
+    now_ms = groups.clock.now_ms
     assert len(list(itertools.islice(groups.shard.tick(now, now_ms), 10))) < 10, "there is an end"
     groups.pass_time(29)
     assert groups.describe().state == "PreparingRebalance"

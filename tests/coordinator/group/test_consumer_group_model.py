@@ -58,7 +58,9 @@ class Client:
     history: list[int] = field(default_factory=list)
 
     def drop_all(self, epoch: int) -> None:
-        self.epoch, self.given, self.owned = epoch, NOTHING, NOTHING
+        self.epoch = epoch
+        self.given = NOTHING
+        self.owned = NOTHING
         self.history.clear()
 
 

@@ -416,7 +416,8 @@ def test_as_many_go_together_as_fit_into_a_batch(make_groups: Any) -> None:
     for name in names:
         host.come(name)
     host.clock.advance(46)
-    sizes, left = [], []
+    sizes = []
+    left = []
     for decision in host.shard.tick(host.clock.now, host.clock.now_ms):
         for record in decision.records:
             host.shard.replay(record)
@@ -604,7 +605,8 @@ def test_topics_come_grow_and_go_with_the_metadata() -> None:
     def partition(number: int) -> PartitionRecord:
         return PartitionRecord(number, T_ID, (1,), (1,), 1, 0, 0)
 
-    topics, images = KnownTopics(), [MetadataImage()]
+    topics = KnownTopics()
+    images = [MetadataImage()]
     for records in (
         [TopicRecord(name="t", topic_id=T_ID), partition(0)],
         [partition(1)],

@@ -26,7 +26,8 @@ def host(groups: Any) -> Any:
 
 def news(host: Any) -> list[Any]:
     """The events since the last call. A member's event is its id and the reason."""
-    taken, host.events = host.events, []
+    taken = host.events
+    host.events = []
     return [(each.member_id, each.reason) if isinstance(each, MemberEvent) else each for each in taken]
 
 

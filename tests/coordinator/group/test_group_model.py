@@ -229,7 +229,8 @@ class GroupModel(RuleBasedStateMachine):
 
     def check_copy(self, other: Any) -> None:
         assert dict(other.offsets.of("g")) == dict(self.host.shard.offsets.of("g"))
-        group, copy = self.group(), other.classic.groups.get("g")
+        group = self.group()
+        copy = other.classic.groups.get("g")
         if group is not None and isinstance(group.state, Stable):
             assert copy is not None
             assert copy.value().members == group.value().members

@@ -146,7 +146,8 @@ def test_a_downgrade_does_not_parse_subscriptions_that_cannot_be_stored(make_gro
 @pytest.mark.parametrize("cause", ["leave", "timeout"])
 def test_a_member_expires_after_its_removal_was_too_large(groups: Any, cause: str) -> None:
     groups.come("a")
-    room, groups.room = groups.room, 100
+    room = groups.room
+    groups.room = 100
     if cause == "leave":
         refused = groups.shard.leave(LeaveGroup("g", (MemberIdentity("a", None),)), groups.clock.now, 0)
     else:
@@ -247,7 +248,8 @@ def test_a_commit_of_an_earlier_epoch_does_not_copy_the_assignment(groups: Any) 
 
 def test_a_leave_does_not_hash_the_subscribed_topics_again(make_groups: Any) -> None:
     def cost_of_a_leave(topics: int) -> int:
-        host, names = make_groups(), tuple(f"t{number}" for number in range(topics))
+        host = make_groups()
+        names = tuple(f"t{number}" for number in range(topics))
         host.set_topics(**dict.fromkeys(names, 1))
         for member in "abc":
             host.come(member, names)

@@ -25,7 +25,9 @@ class Coordinator:
     """A shard and its log. The test plays the share coordinator."""
 
     def __init__(self, partitions=2, **config):
-        self.config, self.log, self.now = GroupConfig(**config), [], 0.0
+        self.config = GroupConfig(**config)
+        self.log = []
+        self.now = 0.0
         self.topics = KnownTopics()
         self.grow(partitions)
         self.reload()

@@ -278,7 +278,8 @@ def test_an_unreadable_range_takes_no_more_than_the_room_for_unfinished_records(
     can_be_repaired: bool,
 ) -> None:
     bench = Bench(25, 1, partition_max_record_locks=10)
-    bench.log.batches[0].is_readable, bench.log.can_be_repaired = False, can_be_repaired
+    bench.log.batches[0].is_readable = False
+    bench.log.can_be_repaired = can_be_repaired
     acquired = []
     for _ in range(20):
         acquired += bench.acquire()

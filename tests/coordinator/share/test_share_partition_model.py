@@ -13,7 +13,9 @@ from coordinator.share_state.values import ACKNOWLEDGED, StateWrite
 from kafkawire.errors import KafkaError
 from tests.coordinator.share.share_bench import Bench
 
-LIMIT, LOCKS, LOCK_TIME = 4, 12, 30
+LIMIT = 4
+LOCKS = 12
+LOCK_TIME = 30
 MEMBERS = "abc"
 
 
@@ -39,17 +41,17 @@ class History:
         self.write: tuple[StateWrite, list[int]] | None = None
 
     def append(self) -> None:
-        log, size, is_deliverable = self.bench.log, self.random.randint(1, 6), self.random.random() < 0.8
+        log = self.bench.log
+        size = self.random.randint(1, 6)
+        is_deliverable = self.random.random() < 0.8
         if is_deliverable:
             self.records |= dict.fromkeys(range(log.end, log.end + size), Record())
         log.append(size, is_deliverable=is_deliverable)
 
     def acquire(self) -> None:
-        member, most, exact = (
-            self.random.choice(MEMBERS),
-            self.random.randint(1, 8),
-            self.random.random() < 0.5,
-        )
+        member = self.random.choice(MEMBERS)
+        most = self.random.randint(1, 8)
+        exact = self.random.random() < 0.5
         ranges = self.bench.acquire(member, most, exact=exact)
         taken = [(at, count) for first, last, count in ranges for at in range(first, last + 1)]
         assert taken == sorted(set(taken))
@@ -71,10 +73,8 @@ class History:
     def acknowledge(self) -> None:
         if not (held := self.held()):
             return
-        first, kind = (
-            self.random.choice(held),
-            self.random.choice([ACCEPT, ACCEPT, GAP, REJECT, RELEASE, RENEW]),
-        )
+        first = self.random.choice(held)
+        kind = self.random.choice([ACCEPT, ACCEPT, GAP, REJECT, RELEASE, RENEW])
         member = self.random.choice([self.records[first].owner or ""] * 4 + [MEMBERS[0]])
         offsets = range(first, first + self.random.randint(1, 3))
         is_valid = all(at in held and self.records[at].owner == member for at in offsets)
@@ -122,7 +122,8 @@ class History:
             if core.needs_write:
                 self.write = core.begin_write(), [at for at, each in self.records.items() if each.becomes]
             return
-        (write, offsets), self.write = self.write, None
+        (write, offsets) = self.write
+        self.write = None
         if self.random.random() < 0.2:
             core.write_failed()
             self.records |= {
@@ -132,9 +133,8 @@ class History:
         self.bench.store(write)
         core.write_succeeded(self.bench.now)
         for at in offsets:
-            self.records[at] = self.stored[at] = Record(
-                self.records[at].becomes or "", self.records[at].count
-            )
+            self.records[at] = Record(self.records[at].becomes or "", self.records[at].count)
+            self.stored[at] = self.records[at]
         stored = self.bench.stored
         assert all(each.state == "finished" for at, each in self.records.items() if at < stored.start_offset)
         finished = sum(last + 1 - first for first, last, state, _ in stored.batches if state == ACKNOWLEDGED)

@@ -27,7 +27,8 @@ def offsets_of(tasks):
 @settings(max_examples=scaled(300))
 @given(OFFSETS, OFFSETS, LOGS, st.booleans())
 def test_exactly_the_finished_tasks_stay_finished(source, here, log, is_copy):
-    deleted, stored = set(range(log[0])), set(range(log[1]))
+    deleted = set(range(log[0]))
+    stored = set(range(log[1]))
     here &= stored
     copied = copy_tasks(SourceTasks(finished(source), is_exact=True), finished(here), *log, is_copy=is_copy)
     expected = deleted | (source & stored) | (set() if is_copy else here)

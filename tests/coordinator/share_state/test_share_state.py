@@ -28,7 +28,9 @@ class Coordinator:
     def __init__(self, **config):
         self.config = ShareStateConfig(**config)
         self.topics = {TOPIC.bytes}
-        self.log, self.end, self.now = [], 0, 0.0
+        self.log = []
+        self.end = 0
+        self.now = 0.0
         self.reload()
 
     def reload(self):
@@ -106,7 +108,8 @@ def test_an_incomplete_record_is_corrupt(size):
     node = Coordinator()
     node.reset(A, 0)
     node.write(A, 5, [(6, 7, ACKNOWLEDGED, 1)], complete=2)
-    key, value = node.log[-1].key, node.log[-1].value
+    key = node.log[-1].key
+    value = node.log[-1].value
     assert refusal(lambda: node.shard.replay(LogRecord(key, value[:size]))) is ErrorCode.CORRUPT_MESSAGE
 
 
@@ -236,7 +239,8 @@ def test_many_finished_batches_are_joined(monkeypatch):
     )
 )
 def test_a_pruned_log_loads_every_state(steps):
-    node, live = Coordinator(updates_per_snapshot=3, prune_records=2), set()
+    node = Coordinator(updates_per_snapshot=3, prune_records=2)
+    live = set()
     for kind, name, start, written in steps:
         if kind == "delete":
             node.apply(node.shard.delete(name, node.now))

@@ -62,7 +62,8 @@ class Transactions(RuleBasedStateMachine):
 
     @initialize(epoch=st.sampled_from([None, 32_763]))
     def begin(self, epoch: int | None) -> None:
-        self.now, self.now_ms = 50.0, 1_700_000_000_000
+        self.now = 50.0
+        self.now_ms = 1_700_000_000_000
         self.log: list[LogRecord] = []
         self.epoch = 1
         self.spare = 100
@@ -101,7 +102,8 @@ class Transactions(RuleBasedStateMachine):
             assert decided.bumped
             assert decided.kind is ControlType.ABORT
             assert transaction is None or self._is_over(transaction)
-            transaction = self.open[decided.transactional_id] = OpenTransaction(decided.producer, frozenset())
+            transaction = OpenTransaction(decided.producer, frozenset())
+            self.open[decided.transactional_id] = transaction
         assert transaction is not None
         assert transaction.outcome in (None, decided.kind), "one transaction, two outcomes"
         transaction.outcome = decided.kind

@@ -35,15 +35,18 @@ from logstore.timers import FIRST_EXPIRY_CHECK
 
 NOW_MS = 1_700_000_000_000
 HOUR = 3_600_000
-P0, P1 = ("orders", 0), ("orders", 1)
-COMMIT, ABORT = ControlType.COMMIT, ControlType.ABORT
+P0 = ("orders", 0)
+P1 = ("orders", 1)
+COMMIT = ControlType.COMMIT
+ABORT = ControlType.ABORT
 
 
 class Desk:
     """A shard that keeps its records, so that another shard can load them."""
 
     def __init__(self) -> None:
-        self.now, self.now_ms = 100.0, NOW_MS
+        self.now = 100.0
+        self.now_ms = NOW_MS
         self.log: list[LogRecord] = []
         self.epoch = 0
         self.steps_at_once: int | None = None

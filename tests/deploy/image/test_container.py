@@ -201,7 +201,8 @@ def test_no_empty_variable_stops_a_node_unless_it_is_about_security(tmp_path: Pa
 )
 def test_what_only_java_does_is_named_once(name: str, text: str, remedy: str, tmp_path: Path) -> None:
     assert node_of(tmp_path, SINGLE).warnings == ()
-    node, config = node_of(tmp_path, SINGLE | {name: text}), config_of(tmp_path, SINGLE | {name: text})
+    node = node_of(tmp_path, SINGLE | {name: text})
+    config = config_of(tmp_path, SINGLE | {name: text})
     warnings = (*node.warnings, *monitoring_warnings(node, config), *config.warnings)
     (line,) = (each for each in warnings if name in each)
     assert remedy in line

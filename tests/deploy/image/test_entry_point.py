@@ -43,7 +43,8 @@ def test_confluents_scripts_format_and_start_a_node_with_its_first_topics(image:
 def test_a_start_script_takes_variables_from_arguments_and_from_bash_config(
     folder: str, image: Image
 ) -> None:
-    run, setting = f"{image.root}/{folder}/run", "KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:9092"
+    run = f"{image.root}/{folder}/run"
+    setting = "KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:9092"
     assert "argument 1 of the start script" in image.run(run, "--override", "a=b").stderr
     assert "Kerberos" in image.run(run, setting).stderr
     with (image.root / folder / "bash-config").open("a") as script:

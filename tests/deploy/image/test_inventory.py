@@ -83,7 +83,9 @@ def test_beside_variables_only_the_edited_lines_of_a_stock_file_count(tmp_path: 
 
 @pytest.mark.cluster
 def test_a_script_formats_starts_and_stops_a_node_from_the_stock_file(tmp_path: Path) -> None:
-    image, clients, controller = Image(tmp_path), reserve_port(), reserve_port()
+    image = Image(tmp_path)
+    clients = reserve_port()
+    controller = reserve_port()
     text = STOCK_FILES[STOCK].replace("://:", "://localhost:").replace("localhost", "127.0.0.1")
     text = text.replace("9092", "{0}").replace("9093", "{1}").replace("/tmp", "{2}")
     # This controller names two others, so only the formatted directory makes it a voter.

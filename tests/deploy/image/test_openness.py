@@ -102,7 +102,8 @@ def test_a_node_binds_no_wider_and_admits_no_more_than_kafka(
     except ConfigError as error:
         assert "cluster.secret" in str(error)  # noqa: PT017 - only some files are refused
         reject()
-    network, cluster = config.network, config.cluster
+    network = config.network
+    cluster = config.cluster
     assert [each.address.host for each in network.listeners] == [outer.host, inner.host]
     assert (network.registry_listener, network.http_api_listener) == (None, None)
     assert network.node_listener.host == (controller if config.is_controller else inner).host

@@ -53,7 +53,9 @@ def test_a_broker_that_must_stay_alone_runs_beside_no_other() -> None:
         assert (outcome.is_conflict, "has a reason" in outcome.reason) == (True, True)
 
 
-STARTING, EARLY, LATE = None, 1.0, 2.0
+STARTING = None
+EARLY = 1.0
+LATE = 2.0
 
 
 @pytest.mark.parametrize(
@@ -116,12 +118,14 @@ def test_no_history_runs_two_clusters_or_one_id_twice(
         elif step == "forget":
             roll = Roll()
         elif step == "start":
-            stored, others = disks.get(index), list(running.values())
+            stored = disks.get(index)
+            others = list(running.values())
             own = Broker(Address(str(index), 1), stored.node_id if stored else ids[index], stored)
             own = replace(own, has_records=index % 2 == 0, serves_since=None)
             seat = seat_of(own, others, roll, replace(DRAFT, origin=str(number)), lambda _: True)
             if isinstance(seat, Seat):
-                roll, disks[index] = with_seat(roll, own, seat, others), seat
+                roll = with_seat(roll, own, seat, others)
+                disks[index] = seat
                 running[index] = replace(own, node_id=seat.node_id, seat=seat, serves_since=number)
                 assert seat.is_founder or seat.others
             elif stored is None:

@@ -49,9 +49,11 @@ def test_the_tools_print_what_kafkas_tools_print(
         words = words_of(each, address)
         if each.stdin:
             done = image.run(*words, stdin=each.stdin)
-            status, output = done.returncode, done.stdout
+            status = done.returncode
+            output = done.stdout
         else:
-            status, output = call(*words), capfd.readouterr().out
+            status = call(*words)
+            output = capfd.readouterr().out
         seen.append(outcome(each, status, output))
     assert [each for each, expected in zip(seen, ALL_CALLS, strict=True) if each != expected] == []
 

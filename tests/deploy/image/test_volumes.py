@@ -23,7 +23,10 @@ from kraft.server.config import ConfigError
 from tests.example_counts import scaled
 
 NONE, MEMORY, ANONYMOUS, MOUNTED = Volume
-HOME, KAFKA, BITNAMI, TMP = "/var/lib/kraft", "/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/logs"
+HOME = "/var/lib/kraft"
+KAFKA = "/var/lib/kafka/data"
+BITNAMI = "/bitnami/kafka/data"
+TMP = "/tmp/logs"
 NEW_HOME = Place(HOME, ANONYMOUS)
 
 
@@ -74,7 +77,8 @@ def test_a_file_for_an_earlier_image_keeps_its_volume(home: Place, wanted: Place
 
 
 def test_data_are_not_left_in_an_anonymous_volume_beside_the_users_volume() -> None:
-    home, mounted = Place(HOME, ANONYMOUS, has_data=True), Place(KAFKA, MOUNTED)
+    home = Place(HOME, ANONYMOUS, has_data=True)
+    mounted = Place(KAFKA, MOUNTED)
     with pytest.raises(ConfigError, match="anonymous volume"):
         choose_default(home, [mounted])
     with pytest.raises(ConfigError, match="anonymous volume"):

@@ -36,7 +36,8 @@ CLASSES = {
 
 
 async def test_the_real_tools_print_what_is_expected_and_kafkas_directory_is_refused(tmp_path: Path) -> None:
-    jars, address = await jars_of(4), f"127.0.0.1:{reserve_port()}"
+    jars = await jars_of(4)
+    address = f"127.0.0.1:{reserve_port()}"
     settings = {
         **apache_kafka.quorum_settings(f"PLAINTEXT://{address}"),
         **SETTINGS,
@@ -68,7 +69,8 @@ async def test_brokers_meet_in_a_real_zookeeper(tmp_path: Path) -> None:
         }
 
     def start_both(connect: str) -> None:
-        first, second = Image(tmp_path / "first"), Image(tmp_path / "second")
+        first = Image(tmp_path / "first")
+        second = Image(tmp_path / "second")
         founding = broker(connect, 0)
         with first.serving(ENTRY_POINT, variables=founding) as log:
             assert "does not respond" not in log

@@ -95,7 +95,8 @@ def test_a_new_node_founds_no_cluster_without_the_zookeeper_service(broker_id: i
 def test_only_one_broker_does_without_a_zookeeper_on_loopback(tmp_path: Path) -> None:
     """Testcontainers names such a ZooKeeper. So do several brokers in the host's network."""
     connect = f"127.0.0.1:{reserve_port()}"
-    first, second = Image(tmp_path / "first"), Image(tmp_path / "second")
+    first = Image(tmp_path / "first")
+    second = Image(tmp_path / "second")
     with first.serving(*IMPATIENT_NODE, variables=broker(connect, -1)) as log:
         assert "does not respond" in log
         (line,) = second.run(*IMPATIENT_NODE, variables=broker(connect, -1)).stderr.splitlines()
@@ -146,7 +147,8 @@ def test_brokers_form_one_cluster_which_outlives_zookeepers_data_and_its_founder
 
 def test_a_cluster_with_records_displaces_an_empty_one(tmp_path: Path) -> None:
     port = reserve_port()
-    old, new = Image(tmp_path / "old"), Image(tmp_path / "new")
+    old = Image(tmp_path / "old")
+    new = Image(tmp_path / "new")
     of_old, of_new = (broker(f"127.0.0.1:{port}", each) for each in (1, 2))
     server = (
         "--bootstrap-server",
@@ -182,7 +184,8 @@ def test_a_new_broker_takes_the_vote_of_one_that_has_left(tmp_path: Path) -> Non
 def test_the_first_broker_to_return_finds_the_others_at_their_new_addresses(tmp_path: Path) -> None:
     """The second of two brokers has no vote, so the founder never looks for it."""
     port = reserve_port()
-    founder, second = Image(tmp_path / "founder"), Image(tmp_path / "second")
+    founder = Image(tmp_path / "founder")
+    second = Image(tmp_path / "second")
 
     def serving(image: Image, broker_id: int) -> contextlib.AbstractContextManager[str]:
         return image.serving(ENTRY_POINT, variables=broker(f"127.0.0.1:{port}", broker_id))

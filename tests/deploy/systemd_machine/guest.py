@@ -103,7 +103,8 @@ async def first_boot() -> None:
 
 async def boot_after_power_cut(acknowledged: int) -> None:
     check_ready("second boot")
-    synced, plain = await stored("synced"), await stored("plain")
+    synced = await stored("synced")
+    plain = await stored("plain")
     report(f"second boot: {synced} records with flush.messages=1, and {plain} without")
     assert synced >= acknowledged
     assert plain >= RECORDS_BEFORE_RESTART

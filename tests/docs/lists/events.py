@@ -29,7 +29,8 @@ The SDK writes [ordinary log messages](sdk/health.md#logs) instead of events. To
 def page() -> str:
     """Raises ValueError unless the table has each event of the code once, and no other."""
     levels = logged_levels()
-    parts, described = [_INTRODUCTION], []
+    parts = [_INTRODUCTION]
+    described = []
     for heading, meanings in tomllib.loads(MEANINGS.read_text(encoding="utf-8")).items():
         parts += [f"## {heading}", *meanings.pop("INTRODUCTION", [])]
         rows = []

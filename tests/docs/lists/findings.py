@@ -19,7 +19,8 @@ with their defaults in parentheses."""
 
 def page() -> str:
     """Raises ValueError if the table lacks a rule of the code, or has a rule that the code lacks."""
-    parts, described = [_INTRODUCTION], set()
+    parts = [_INTRODUCTION]
+    described = set()
     for heading, rules in tomllib.loads(CONDITIONS.read_text(encoding="utf-8")).items():
         described |= {name for key in rules for name in key.split(", ")}
         rows = ((as_code(key.split(", ")), *cells) for key, cells in rules.items())

@@ -15,7 +15,8 @@ Navigation = list[dict[str, "str | Navigation"]]
 def navigation_of(index: str) -> Navigation:
     """Headings become sections, and each list item that begins with a link becomes a page of its section."""
     parts: Navigation = [{"Contents": INDEX}]
-    part = section = None
+    part = None
+    section = None
     for line in index.splitlines():
         if heading := _HEADING.fullmatch(line):
             level, title = heading.groups()

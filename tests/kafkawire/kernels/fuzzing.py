@@ -32,7 +32,8 @@ from tests.kafkawire.kernels.random_sections import GUID, ID, Row, damaged, enco
 from tests.kernel_builds import uncompiled
 
 LAST_OFFSET = 2**30
-EARLIEST, LATEST = -5, 2**40
+EARLIEST = -5
+LATEST = 2**40
 HANG_SECONDS = 120
 
 
@@ -154,10 +155,12 @@ def outcomes(kernels: Kernels) -> dict[str, Any]:
 
 def read_by_aiokafka(section: bytes, count: int) -> list[Row]:
     header = struct.pack(">qiibIhiqqqhii", 0, 49 + len(section), 0, 2, 0, 0, 0, 0, 0, -1, -1, -1, count)
-    cleared, at = bytearray(section), 0
+    cleared = bytearray(section)
+    at = 0
     for _ in range(count):  # aiokafka takes the unused attributes for a varint, and Kafka for a byte
         length, at = decode_varint_py(cleared, at)
-        cleared[at], at = 0, at + length
+        cleared[at] = 0
+        at = at + length
     batch = AiokafkaBatch(header + cleared)
     return [Row(each.offset, each.timestamp, each.key, each.value, tuple(each.headers)) for each in batch]
 
@@ -179,7 +182,8 @@ def survivors(rows: list[Row], sample: Sample) -> list[Row]:
 
 
 def has_other_tag(row: Row, field: str) -> bool:
-    data, header = getattr(row, field), dict(row.headers).get(f"__{field}_schema_id")
+    data = getattr(row, field)
+    header = dict(row.headers).get(f"__{field}_schema_id")
     return data is not None and not (data if header is None else header).startswith((ID, GUID))
 
 
@@ -253,7 +257,9 @@ def main() -> None:
     arguments = parser.parse_args()
     if not IS_COMPILED:
         sys.exit("The kernels are not compiled. Run `make kernels` first.")
-    seed, well_formed, end = arguments.seed, 0, time.monotonic() + arguments.seconds
+    seed = arguments.seed
+    well_formed = 0
+    end = time.monotonic() + arguments.seconds
     print(f"first seed: {seed}", flush=True)
     faulthandler.enable()
     while time.monotonic() < end:

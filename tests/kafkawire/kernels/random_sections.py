@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from kafkawire.kernels.cursor import WINDOW_BYTES
 
-ID, GUID = b"\0\0\0\0\7", b"\1" + bytes(range(16))
+ID = b"\0\0\0\0\7"
+GUID = b"\1" + bytes(range(16))
 _EXTREMES = (-(2**63), -(2**31) - 1, -(2**31), -113, -2, -1, 0, 2**31 - 1, 2**31, 2**32, 2**62, 2**63 - 1)
 """-113 is the value by which a compiled function signals an exception."""
 _NAMES = ("__key_schema_id", "__value_schema_id", "x__value_schema_id", "trace", "")
@@ -52,7 +53,9 @@ def random_rows(rng: Random) -> list[Row]:
         size = rng.choice((8190, WINDOW_BYTES)) if rng.random() < 0.01 else rng.choice((0, 0, 1, 59, 64, 200))
         return rng.choice((b"", ID, ID, ID[:4], GUID, GUID[:9])) + rng.choice((b"\0", b"\x81")) * size
 
-    rows, offset, gaps = [], 0, rng.choice(((1,), (1, 2, 70, 9000)))
+    rows = []
+    offset = 0
+    gaps = rng.choice(((1,), (1, 2, 70, 9000)))
     for _ in range(rng.choices((1, 3, 8, 70, 1100), (150, 200, 150, 10, 1))[0]):
         timestamp = rng.choice(_EXTREMES) if rng.random() < 0.1 else rng.choice((0, 0, 5, 64, 9000))
         headers = tuple((rng.choice(_NAMES), field()) for _ in range(rng.choice((0, 0, 0, 1, 3))))

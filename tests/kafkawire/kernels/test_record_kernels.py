@@ -83,7 +83,8 @@ def test_the_headers_of_one_record_are_checked_in_steps(kernel: Load) -> None:
 
 @pytest.mark.parametrize("fitting", [10, 3000, pytest.param(80_000, marks=pytest.mark.long)])
 def test_a_key_takes_24_bytes(kernel: Load, fitting: int) -> None:
-    key_map, keys = kernel("key_map").KeyMap(24 * fitting, 0, 2**40, b""), [b"%d" % n for n in range(fitting)]
+    key_map = kernel("key_map").KeyMap(24 * fitting, 0, 2**40, b"")
+    keys = [b"%d" % n for n in range(fitting)]
     collect(kernel, key_map, 0, [*keys, *keys, b"one too many", keys[0]])
     assert (key_map.is_full, key_map.end) == (True, 2 * fitting)
     assert len(key_map.memory) + len(key_map._table) <= 23 * fitting
@@ -96,7 +97,8 @@ def test_one_key_always_fits(kernel: Load) -> None:
 
 
 def test_a_map_ends_before_an_offset_that_its_slots_cannot_hold(kernel: Load) -> None:
-    key_map, first = kernel("key_map").KeyMap(9 * ENTRY_BYTES, 0, 2**63 - 1, b""), 2**62
+    key_map = kernel("key_map").KeyMap(9 * ENTRY_BYTES, 0, 2**63 - 1, b"")
+    first = 2**62
     collect(kernel, key_map, first, [b"a"])
     collect(kernel, key_map, first + 2**32 - 1, [b"a", b"a"])
     assert (key_map.is_full, key_map.end) == (True, first + 2**32)
@@ -125,7 +127,8 @@ def test_the_hash_depends_on_the_secret(kernel: Load, key: bytes) -> None:
 )
 def test_siphash_agrees_with_openssl(kernel: Load, size: int, expected: str) -> None:
     """From `openssl mac SIPHASH`, with the options `size:16`, `c-rounds:1` and `d-rounds:3`."""
-    key, data = struct.unpack("<QQ", bytes(range(240, 256))), b"x" + 2 * bytes(range(256))
+    key = struct.unpack("<QQ", bytes(range(240, 256)))
+    data = b"x" + 2 * bytes(range(256))
     assert struct.pack("<QQ", *kernel("siphash").siphash(*key, data, 1, 1 + size)).hex() == expected
 
 

@@ -97,7 +97,8 @@ def test_a_new_follower_copies_the_remaining_batches(
 def test_a_follower_compacts_by_itself_and_continues(
     open_log: OpenLog, open_follower: Callable[..., Log], do_all: DoAll
 ) -> None:
-    leader, follower = open_log(config=CONFIG), open_follower()
+    leader = open_log(config=CONFIG)
+    follower = open_follower()
     for number in range(40):
         put(leader, b"k%d" % (number % 4))
         if number % 7 == 0:
@@ -203,7 +204,8 @@ def test_a_swap_with_a_corrupt_offset_removes_no_later_segment(
 def test_every_replica_finds_the_epoch_starts_in_the_compacted_batches(
     open_log: OpenLog, open_follower: Callable[..., Log], memory: MemoryStorage, do_all: DoAll, keys: int
 ) -> None:
-    leader, follower = open_log(config=CONFIG), open_follower()
+    leader = open_log(config=CONFIG)
+    follower = open_follower()
     epochs = [1, 1, 1, 1, 2, 4, 4, 4, 4, 4, 4, 5, 5, 6, 6, 6, 6, 6, 6, 6, 6]
     for number, epoch in enumerate(epochs):
         put(leader, b"k%d" % (number % keys), epoch)

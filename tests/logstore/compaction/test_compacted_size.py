@@ -80,11 +80,13 @@ def test_a_busy_producer_does_not_make_a_log_grow(
 ) -> None:
     log = open_log(config=CONFIG)
     sizes: list[int] = []
-    rolled_at, segments = 0, 1
+    rolled_at = 0
+    segments = 1
     for number in range(300):
         write(log, number)
         if log.segment_count > segments:
-            rolled_at, segments = number, log.segment_count
+            rolled_at = number
+            segments = log.segment_count
         if rolled_at and number == rolled_at + 6:  # the last five batches are in the active segment
             if not has_snapshots:
                 remove_snapshots(memory)

@@ -321,7 +321,8 @@ def test_aborted_records_are_removed_and_later_their_marker(open_log: OpenLog, d
     first = marker()
     assert first is not None
     assert not first.has_delete_horizon
-    now, horizons = NOW_MS, []
+    now = NOW_MS
+    horizons = []
     for wait in (0, DAY - 1, 1):
         now += wait
         for _ in range(4):
@@ -638,7 +639,8 @@ def test_a_cleaning_continues_after_retention_deletes_segments(
 ) -> None:
     """Retention deletes the first segments, and closes their files, after each possible step."""
     config = replace(CONFIG, cleanup_policy="compact,delete", segment_bytes=440, file_delete_delay_ms=0)
-    after = deleted = 0
+    after = 0
+    deleted = 0
     while True:
         log = open_log(config=replace(config, segment_bytes=220))
         fill(log, 18)
@@ -708,7 +710,8 @@ def test_a_full_disk_leaves_the_log_as_it_was(
     log = open_log(config=CONFIG)
     fill(log)
     sync(log)
-    before, memory.capacity = memory.used, memory.used + 50
+    before = memory.used
+    memory.capacity = memory.used + 50
     with pytest.raises(StorageError):
         do_all(cleaning(log))
     assert (memory.used, log.failed) == (before, None)

@@ -216,7 +216,8 @@ class CompactionModel(RuleBasedStateMachine):
         chunk=st.sampled_from([1, 200, 10_000]),
     )
     def clean(self, memory: int, chunk: int) -> None:
-        before, size = self.log.compaction.cleaned_to, self.log.size
+        before = self.log.compaction.cleaned_to
+        size = self.log.size
         cleanable = self.log.compaction.cleanable(min(self.stable, self.durable), self.now)
         for step in self.begin_cleaning(memory=memory, chunk=chunk):
             if step is not None:
@@ -361,14 +362,16 @@ class CompactionModel(RuleBasedStateMachine):
     def every_record_is_where_it_was_written(self) -> None:
         written = {record.offset: record for batch in self.written for record in batch.records}
         found: set[int] = set()
-        offset = before = 0
+        offset = 0
+        before = 0
         while offset < self.log.end_offset:
             part = self.log.read(offset, 400, up_to=self.log.end_offset)
             assert part.size, f"nothing from {offset} on, the end is {self.log.end_offset}"
             data = part.bytes()
             for position, header in headers(data):
                 assert before <= header.base_offset <= header.last_offset < self.log.end_offset
-                before = offset = header.next_offset
+                before = header.next_offset
+                offset = before
                 if not header.is_control:
                     for record in records(data, position):
                         assert record == written[record.offset]

@@ -11,7 +11,8 @@ from logstore.log import Log, Origin
 from logstore.steps import run
 
 NOW_MS = 1_700_000_000_000
-EPOCH, END = 3, 9
+EPOCH = 3
+END = 9
 
 
 def opened(storage):
@@ -20,7 +21,8 @@ def opened(storage):
 
 def filled(storage):
     """Six values of one key, a record without a key, and an aborted transaction."""
-    log, record = opened(storage), (NOW_MS, b"key", b"value")
+    log = opened(storage)
+    record = (NOW_MS, b"key", b"value")
     producer = {"producer_id": 1, "producer_epoch": 0}
     for batch in (
         *(build_batch([record] * 2) for _ in range(3)),
@@ -66,7 +68,8 @@ def test_a_cleaning_of_another_history_is_not_repeated():
     ids=["same", "cleaned meanwhile", "other leader", "uncleaned leader", "uncleaned start"],
 )
 def test_a_copy_is_as_clean_as_the_least_clean_of_its_sources(sources, adopted):
-    leader, copy = filled(MemoryStorage(random.Random(0))), opened(MemoryStorage(random.Random(1)))
+    leader = filled(MemoryStorage(random.Random(0)))
+    copy = opened(MemoryStorage(random.Random(1)))
     copy.compaction.catch_up_to(6, EPOCH)
     for cleaned_to, end in zip(sources, (2, END), strict=True):
         copy.compaction.note_source(cleaned_to)

@@ -47,10 +47,8 @@ def fail_direct_reads(monkeypatch, code):
 def test_any_range_is_read_up_to_the_end_of_the_file(file, has_direct_io, monkeypatch):
     if not has_direct_io:
         fail_direct_reads(monkeypatch, errno.EINVAL)
-    cache, edges = (
-        SystemCache(),
-        (0, 1, PAGE - 1, PAGE, PIECE, PIECE + 1, 2 * PIECE, 2 * PIECE + 9, 3 * PIECE),
-    )
+    cache = SystemCache()
+    edges = (0, 1, PAGE - 1, PAGE, PIECE, PIECE + 1, 2 * PIECE, 2 * PIECE + 9, 3 * PIECE)
     for length in (len(CONTENT), PIECE, 0):
         file.truncate(length)
         for position in edges:

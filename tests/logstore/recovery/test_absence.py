@@ -102,7 +102,8 @@ def assert_serves_nothing_wrong(log: Log, healthy: Log) -> None:
 def test_no_lost_file_goes_unnoticed(do_all: DoAll, config: LogConfig, how: str) -> None:
     for number in itertools.count(step=stride()):
         harmed, healthy = filled(config, config)
-        start, end = stop(harmed, how), healthy.log.end_offset
+        start = stop(harmed, how)
+        end = healthy.log.end_offset
         if number >= len(losses(harmed)):
             break
         paths, size = losses(harmed)[number]
@@ -210,7 +211,8 @@ def test_lost_last_segments_are_reported_without_a_recovery_point(lost: int) -> 
 @pytest.mark.parametrize("lost", [0, 1])
 def test_a_hole_expires_only_with_a_later_segment(lost: int) -> None:
     (replica,) = filled(LISTED)
-    start, third = stop(replica, "clean"), bases(replica.log)[2]
+    start = stop(replica, "clean")
+    third = bases(replica.log)[2]
     replica.storage.remove(replica.segments()[lost])
     log = start()
     log.config = replace(LISTED, retention_ms=0)
@@ -251,7 +253,8 @@ def test_no_later_manifest_lets_deleted_records_return(seed: int, change: Callab
 def test_a_lost_purge_mark_returns(do_all: DoAll) -> None:
     (replica,) = filled(LISTED_COMPACTED)
     clean_all(replica, do_all)
-    purged_to, start = replica.log.compaction.purged_to, stop(replica, "clean")
+    purged_to = replica.log.compaction.purged_to
+    start = stop(replica, "clean")
     replica.storage.remove(f"{DIRECTORY}/{purged_to:020}.purged")
     assert start().compaction.purged_to == purged_to > 0
 
@@ -266,7 +269,8 @@ def test_a_purge_mark_that_an_open_log_loses_does_not_fail_the_log() -> None:
 
 def test_a_flipped_manifest_is_written_anew() -> None:
     (replica,) = filled(LISTED)
-    start, manifest = stop(replica, "clean"), read_whole(replica.storage, MANIFEST_PATH) or b""
+    start = stop(replica, "clean")
+    manifest = read_whole(replica.storage, MANIFEST_PATH) or b""
     for bit in range(0, 8 * len(manifest), 7):
         replica.storage.flip_bit(MANIFEST_PATH, bit)
         log = start()
@@ -306,7 +310,8 @@ def test_a_stop_at_any_operation_raises_no_alarm(
     do_all: DoAll, change: str, loses_power: bool, keeps_entries: bool
 ) -> None:
     for operations in itertools.count(step=stride()):
-        storage, is_done = disk_with(DIRECTORY, operations), False
+        storage = disk_with(DIRECTORY, operations)
+        is_done = False
         (replica,) = filled(replace(BOTH, keeps_entries=keeps_entries), storage=storage)
         sync(replica.log)
         storage.lose_power_after(operations)
@@ -338,7 +343,9 @@ def test_an_older_manifest_raises_no_alarm_after_a_clean_stop(do_all: DoAll, cha
     (replica,) = filled(BOTH)
     older = read_whole(replica.storage, MANIFEST_PATH) or b""
     CHANGES[change](replica.log)
-    batches, log_start, end = batches_of(replica.log), replica.log.start_offset, replica.log.end_offset
+    batches = batches_of(replica.log)
+    log_start = replica.log.start_offset
+    end = replica.log.end_offset
     replica.close_cleanly()
     write_whole(replica.storage, MANIFEST_PATH, older)
     log = replica.open(clean=True, recovery_point=end, log_start=log_start)
@@ -372,7 +379,8 @@ def test_retention_on_a_full_disk_leaves_no_outdated_manifest() -> None:
 
 def test_a_move_copies_the_manifest_and_repeats_files_that_the_copy_loses() -> None:
     (replica,) = filled(LISTED)
-    storage, future = replica.storage, "/other/t-0"
+    storage = replica.storage
+    future = "/other/t-0"
     storage.make_directory(future)
     copy = replica.log.copy_to(future)
     run(copy.steps())
@@ -409,7 +417,8 @@ def test_a_segment_from_a_backup_gets_its_indexes_again(config: LogConfig, is_re
 
 def test_a_search_by_time_does_not_pass_over_a_hole() -> None:
     (harmed,) = filled(LISTED)
-    end, missing = harmed.log.end_offset, bases(harmed.log)[1]
+    end = harmed.log.end_offset
+    missing = bases(harmed.log)[1]
     harmed.close_cleanly()
     harmed.storage.remove(harmed.segments()[1])
     harmed.reopen()
@@ -425,7 +434,8 @@ def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int
     (replica,) = filled(SMALL, storage=disk_with(DIRECTORY, seed))
     sync(replica.log)
     replica.log.apply_retention(LATER_MS, 15)
-    replica.config = replica.log.config = LISTED
+    replica.config = LISTED
+    replica.log.config = LISTED
     replica.log.request_start(replica.log.start_offset + 1)
     if keeps_names:
         replica.storage.settle_names()
@@ -436,7 +446,8 @@ def test_retention_from_before_the_level_is_no_loss_after_a_power_loss(seed: int
 
 
 def test_a_roll_lists_only_the_segment_that_it_closes(monkeypatch) -> None:
-    [replica], listed = filled(LISTED), []
+    [replica] = filled(LISTED)
+    listed = []
     before = len(bases(replica.log))
     with monkeypatch.context() as patch:
         patch.setattr(
@@ -465,7 +476,8 @@ def test_the_mark_rises_before_a_log_is_emptied() -> None:
     """Without a manifest, the removed segments would count as lost."""
     for operations in itertools.count():
         (replica,) = filled(LISTED, storage=PowerLossStorage(random.Random(1)))
-        before, is_done = replica.segments(), False
+        before = replica.segments()
+        is_done = False
         replica.storage.lose_power_after(operations)
         with contextlib.suppress(PowerLossError):
             replica.log.reset_to(100)

@@ -49,7 +49,8 @@ def running(config=SMALL) -> tuple[Replica, Replica]:
 
 
 def harm(replica: Replica, how: str, number: int) -> None:
-    storage, path = replica.storage, replica.segments()[number]
+    storage = replica.storage
+    path = replica.segments()[number]
     if how == "flip":
         storage.flip_bit(path, 8 * 70)
     elif how == "shorten":
@@ -135,7 +136,8 @@ def test_damage_by_failed_reads_ends_when_the_disk_works_again(
     do_all: DoAll, number: int, is_flipped: bool
 ) -> None:
     harmed, _ = running()
-    integrity, base_offset = harmed.log.integrity, base_of(harmed, number)
+    integrity = harmed.log.integrity
+    base_offset = base_of(harmed, number)
     if is_flipped:
         harm(harmed, "flip", number)
     harm(harmed, "bad sector", number)
@@ -194,7 +196,8 @@ def test_a_removed_file_that_is_open_is_written_again(do_all: DoAll) -> None:
 @pytest.mark.parametrize("byte", [7, 9, 15, 70], ids=["offset", "length", "epoch", "record"])
 def test_damage_costs_only_its_range(do_all: DoAll, config: LogConfig, byte: int) -> None:
     harmed, healthy = running(config)
-    log, second = harmed.log, base_of(harmed, 1)
+    log = harmed.log
+    second = base_of(harmed, 1)
     harmed.storage.flip_bit(harmed.segments()[1], 8 * byte)
     log.integrity.mark_all_unchecked()
     verify_all(log, do_all)

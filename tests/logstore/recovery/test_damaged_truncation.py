@@ -73,7 +73,8 @@ def check_repair(harmed: Replica, healthy: Replica, end: int, do_all: DoAll, the
         harmed.reopen()
     elif then == "kill":
         harmed.log = harmed.open(clean=False, recovery_point=end)
-    log, whole = harmed.log, batches_of(healthy.log)
+    log = harmed.log
+    whole = batches_of(healthy.log)
     assert log.end_offset == end
     log.append_as_follower(b"".join(whole[end:]))
     log.integrity.mark_all_unchecked()
@@ -139,7 +140,8 @@ def test_a_log_that_need_not_keep_holes_ends_at_its_last_intact_batch(offset: in
     """The offset may lie inside a lost batch, where no fetch could continue."""
     batches = [numbered(base, count=3) for base in (0, 3, 6)]
     replica = copied(batches)
-    log, (path, position) = replica.log, place_of(replica.log, 3)
+    log = replica.log
+    (path, position) = place_of(replica.log, 3)
     replica.storage.open(path).truncate(position)
     log.truncate_to(offset, keeps_holes=False)
     log.append_as_follower(b"".join(batches[1:]))
@@ -159,7 +161,8 @@ def test_the_reads_of_a_truncation_do_not_grow_with_the_gaps(
     monkeypatch: pytest.MonkeyPatch, is_damaged: bool
 ) -> None:
     """An intact segment is read only near the offset, and a damaged one about once."""
-    sizes, read_at = [], SegmentFile.read_at
+    sizes = []
+    read_at = SegmentFile.read_at
 
     def counted(*arguments: Any) -> bytes:
         sizes.append(len(data := read_at(*arguments)))
@@ -168,7 +171,8 @@ def test_the_reads_of_a_truncation_do_not_grow_with_the_gaps(
     monkeypatch.setattr(SegmentFile, "read_at", counted)
     for count in (500, 2000):
         replica = copied([numbered(2 * number) for number in range(count)], "compact")
-        size, last = replica.log.size, 2 * count - 2
+        size = replica.log.size
+        last = 2 * count - 2
         if is_damaged:
             flip(replica, last - 2, "record")
         sizes.clear()

@@ -42,7 +42,8 @@ def stopped(count=10, **batch):
 
 
 def verified(replica, **keywords):
-    log = replica.log = replica.open(**keywords)
+    log = replica.open(**keywords)
+    replica.log = log
     log.integrity.mark_all_unchecked()
     verify_all(log, run)
     return log
@@ -77,7 +78,8 @@ def test_a_read_ends_before_damage_that_only_the_medium_has(up_to):
 
 
 def test_an_intact_batch_of_another_log_is_damage():
-    replica, other = stopped(), stopped(value=b"x" * 40)
+    replica = stopped()
+    other = stopped(value=b"x" * 40)
     foreign = other.storage.open(SEGMENT).read_at(3 * SIZE, 2 * SIZE)
     replica.storage.open(SEGMENT).write_at(3 * SIZE, foreign)
     assert damage_in(verified(replica, recovery_point=10)) == [(3, 5)]
@@ -160,7 +162,8 @@ def flipped(batch):
 
 def test_a_repair_never_drops_a_batch_whose_read_has_failed(monkeypatch):
     """The other replica can mend batch 2. Only this replica has batch 7."""
-    replica, source = flipped(2), flipped(7)
+    replica = flipped(2)
+    source = flipped(7)
     inode = type(replica.storage.open(SEGMENT))
     read_at = inode.read_at
 
@@ -181,7 +184,8 @@ def test_a_repair_never_drops_a_batch_whose_read_has_failed(monkeypatch):
 
 def test_a_replica_with_entries_follows_the_discard_of_one_without():
     """Without entries, one empty batch takes the place of several lost ones."""
-    replica, source = stopped(), stopped()
+    replica = stopped()
+    source = stopped()
     source.storage.remove(ENTRIES)
     for each in (replica, source):
         each.storage.open(SEGMENT).write_at(3 * SIZE, bytes(3 * SIZE))
@@ -224,7 +228,8 @@ def test_a_discard_that_takes_a_copy_counts_although_other_damage_remains():
 
 
 def test_a_partly_erased_batch_is_repaired_from_a_whole_copy():
-    replica, source = Replica(CONFIG), Replica(CONFIG)
+    replica = Replica(CONFIG)
+    source = Replica(CONFIG)
     for each in (replica, source):
         for _ in range(4):
             each.log.append_as_leader(build_batch([(NOW_MS, b"k", bytes(40))] * 4), 0, NOW_MS)
@@ -250,14 +255,16 @@ def torn_at(batch):
 
 
 def test_an_unsynced_hole_bars_the_log_until_a_replica_fills_it():
-    (_, log), (_, source) = torn_at(3), torn_at(6)
+    (_, log) = torn_at(3)
+    (_, source) = torn_at(6)
     assert (log.is_barred, log.torn_at, log.end_offset, log.recovered) == (True, 3, 10, None)
     repair_all(log, source, run)
     assert (log.is_barred, log.torn_at, len(readable(log))) == (False, None, 10)
 
 
 def test_a_hole_that_no_replica_fills_stays_until_the_log_is_cut():
-    (_, log), (_, source) = torn_at(3), torn_at(3)
+    (_, log) = torn_at(3)
+    (_, source) = torn_at(3)
     repair_all(log, source, run)
     assert (log.is_barred, log.torn_at) == (True, 3)
     log.truncate_to(3)
@@ -273,7 +280,9 @@ def test_a_bad_last_batch_without_an_entry_is_a_torn_write():
 @pytest.mark.parametrize("has_caught_up", [False, True])
 def test_a_copy_does_not_take_the_recovery_point_of_another_disk(has_caught_up):
     replica = Replica(CONFIG)
-    log, storage, target = replica.log, replica.storage, "other/t-0"
+    log = replica.log
+    storage = replica.storage
+    target = "other/t-0"
 
     def put_synced():
         for _ in range(2):  # the entries have the recovery point of the sync before

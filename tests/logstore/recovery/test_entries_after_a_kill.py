@@ -16,7 +16,8 @@ ONE_SEGMENT = replace(WITH_ENTRIES, segment_bytes=1 << 20)
 
 def test_recovered_batches_get_the_entries_that_the_killed_process_had_not_saved(do_all):
     (replica,) = filled(ONE_SEGMENT)
-    end, (path,) = replica.log.end_offset, replica.segments()
+    end = replica.log.end_offset
+    (path,) = replica.segments()
     replica.storage.kill()
     replica.log = replica.open()
     replica.close_cleanly()
@@ -42,7 +43,8 @@ def test_a_lost_marker_is_restored_from_its_entry_without_another_replica(do_all
 @pytest.mark.parametrize("seed", range(10))
 def test_a_sync_makes_the_entries_durable_too(do_all, seed):
     (replica,) = filled(ONE_SEGMENT, storage=MemoryStorage(random.Random(seed)))
-    end, (path,) = replica.log.end_offset, replica.segments()
+    end = replica.log.end_offset
+    (path,) = replica.segments()
     replica.log.sync()
     replica.storage.crash()
     replica.storage.remove(path)

@@ -37,9 +37,11 @@ def test_a_corrupt_batch_at_the_border_of_an_epoch_keeps_its_epoch(corrupt, reco
 def test_the_start_of_an_unsaved_epoch_in_corrupt_bytes_is_not_guessed(
     policy, batches_in_segment, old_batches
 ):
-    storage, batch = MemoryStorage(random.Random(1)), build_batch([(1_000, b"key", b"value")])
+    storage = MemoryStorage(random.Random(1))
+    batch = build_batch([(1_000, b"key", b"value")])
     config = LogConfig(cleanup_policy=policy, segment_bytes=batches_in_segment * len(batch))
-    log, epochs = Log.open(storage, "/t-0", config, now_ms=1_000), [0] * old_batches + [2] * 3
+    log = Log.open(storage, "/t-0", config, now_ms=1_000)
+    epochs = [0] * old_batches + [2] * 3
     for epoch in epochs:
         log.append_as_leader(batch, epoch, 1_000)
     log.close(clean=False)

@@ -64,7 +64,8 @@ def test_only_a_source_with_the_epoch_behind_a_hole_may_fill_it(do_all, epochs: 
     replica = Replica()
     for epoch in epochs:
         append(replica.log, 0, int(epoch))
-    size, (path,) = replica.log.size // len(epochs), replica.segments()
+    size = replica.log.size // len(epochs)
+    (path,) = replica.segments()
     replica.close_cleanly()
     replica.storage.flip_bit(path, 8 * (2 * size + 70))
     replica.storage.remove(f"{DIRECTORY}/{LEADER_EPOCHS}")
@@ -126,7 +127,8 @@ def test_the_placeholder_of_a_compacted_range_has_the_epoch_of_its_own_offset(do
 def test_the_placeholder_of_deleted_records_ends_with_its_segment(do_all) -> None:
     (replica,) = filled(SMALL)
     rot(replica, replica.segments()[0], 70)
-    log, end = replica.log, replica.log.view.segments[1].base_offset
+    log = replica.log
+    end = replica.log.view.segments[1].base_offset
     verify_all(log, do_all)
     log.request_start(end)
     assert answer(log.repair_segment(0, 1000), [], do_all)
@@ -168,7 +170,8 @@ def with_hole(epochs: str, hole: int, *, keeps_checkpoint: bool) -> Replica:
     replica = Replica()
     for epoch in epochs:
         append(replica.log, 0, int(epoch))
-    size, (path,) = replica.log.size // len(epochs), replica.segments()
+    size = replica.log.size // len(epochs)
+    (path,) = replica.segments()
     replica.close_cleanly()
     replica.storage.flip_bit(path, 8 * (hole * size + 70))
     if not keeps_checkpoint:

@@ -8,7 +8,8 @@ from tests.rotten_logs import SMALL, WITH_ENTRIES, Replica, append, readable, re
 
 
 def test_a_hole_is_not_filled_from_another_leader_epoch(do_all):
-    damaged, diverged = Replica(SMALL), Replica(SMALL)
+    damaged = Replica(SMALL)
+    diverged = Replica(SMALL)
     for number in range(12):
         append(damaged.log, number, 2)
         append(diverged.log, number, 1)
@@ -23,7 +24,8 @@ def test_a_hole_is_not_filled_from_another_leader_epoch(do_all):
 
 @pytest.mark.parametrize("offset", [0, 1])
 def test_a_batch_that_differs_from_the_entry_is_not_taken(do_all, offset):
-    damaged, diverged = Replica(WITH_ENTRIES), Replica(WITH_ENTRIES)
+    damaged = Replica(WITH_ENTRIES)
+    diverged = Replica(WITH_ENTRIES)
     for _ in range(12):
         append(damaged.log, 0, 1)
         append(diverged.log, 2, 1)

@@ -180,7 +180,8 @@ def test_a_read_over_a_gap_does_not_disturb_a_scrub(do_all: DoAll) -> None:
 
 def test_a_read_over_a_gap_verifies_only_nearby_batches() -> None:
     """Scanning a whole segment would block all other requests."""
-    leader, follower = Replica(), Replica(LogConfig(index_interval_bytes=150))
+    leader = Replica()
+    follower = Replica(LogConfig(index_interval_bytes=150))
     for number in range(400):
         append(leader.log, 4 * number, 0)
     given = batches_of(leader.log)
@@ -311,7 +312,9 @@ def test_a_repair_brings_no_key_back_whose_tombstone_was_purged_before_the_log_w
     do_all: DoAll, config: LogConfig, tombstone: int
 ) -> None:
     """The copy has never been cleaned itself. The later tombstone's place is in its active segment."""
-    leader, healthy, rotten = Replica(COMPACTED), Replica(COMPACTED), Replica(config)
+    leader = Replica(COMPACTED)
+    healthy = Replica(COMPACTED)
+    rotten = Replica(config)
     for number in range(30):
         key = b"gone" if number in (0, tombstone) else b"%d" % number
         batch = build_batch([(NOW_MS, key, None if number == tombstone else b"v" * 20)])
@@ -355,7 +358,8 @@ def test_a_repaired_segment_reaches_the_next_segment(do_all: DoAll) -> None:
 
 
 def test_a_repair_refuses_a_batch_of_another_leader_epoch(do_all: DoAll) -> None:
-    rotten, other = filled(SMALL)[0], Replica()
+    rotten = filled(SMALL)[0]
+    other = Replica()
     for number in range(COUNT):
         append(other.log, number, 5)
     rot(rotten, rotten.segments()[0], 70)
@@ -418,12 +422,16 @@ def test_a_sequential_reader_gets_all_batches_that_fit_its_limits(seed: int) -> 
     for batch in batches:
         log.append_as_leader(batch, 0, 1)
     log.integrity.end_freshness()
-    ends, offset = {segment.next_offset for segment in log.view.segments}, 0
+    ends = {segment.next_offset for segment in log.view.segments}
+    offset = 0
     while offset < len(batches):
-        max_bytes, up_to = rng.randrange(6000), min(offset + rng.randint(1, 30), len(batches))
-        end, size = offset + 1, len(batches[offset])
+        max_bytes = rng.randrange(6000)
+        up_to = min(offset + rng.randint(1, 30), len(batches))
+        end = offset + 1
+        size = len(batches[offset])
         while end < up_to and end not in ends and size + len(batches[end]) <= max_bytes:
-            end, size = end + 1, size + len(batches[end])
+            size = size + len(batches[end])
+            end = end + 1
         found = log.read(offset, max_bytes, up_to=up_to)
         assert (found.next_offset, found.size) == (end, size)
         offset = end

@@ -240,7 +240,10 @@ def test_written_segments_wait_for_their_sync(memory: MemoryStorage, open_log: O
         log.append_as_leader(batch(), 1, NOW_MS)
     assert log.prepare_periodic_sync()
     assert log.segment_count == 3
-    segments, small_files, epochs_and_directory = 3, 2 * 3, 2  # each roll writes two indexes and a snapshot
+    # Each roll writes two indexes and a snapshot.
+    segments = 3
+    small_files = 2 * 3
+    epochs_and_directory = 2
     assert len(log.files_to_sync()) == segments + small_files + epochs_and_directory
     log.synced_to(5)
     assert not log.prepare_periodic_sync()

@@ -57,7 +57,8 @@ def test_a_last_batch_that_is_torn_at_any_byte_is_dropped(place: tuple[Storage, 
     directory = f"{root}/t-0"
     log = Log.open(storage, directory, LogConfig(), now_ms=NOW_MS)
     append(log, 3)
-    whole, last = log.size, log.size // 3
+    whole = log.size
+    last = log.size // 3
     log.close(clean=False)
     path = f"{directory}/{0:020d}.log"
     file = storage.open(path)

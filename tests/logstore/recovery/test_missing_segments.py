@@ -13,7 +13,8 @@ from tests.rotten_logs import COMPACTED, NOW_MS, SMALL, DoAll, Replica, batches_
 def harm(replica: Replica, how: str, *, clean: bool = True, synced_to: int | None = None) -> None:
     """Harm the second segment of a closed log, then open the log."""
     replica.close_cleanly()
-    storage, (_, second, third, *_) = replica.storage, replica.segments()
+    storage = replica.storage
+    (_, second, third, *_) = replica.segments()
     if how.startswith("remove"):
         for path in (second, third) if how == "remove two" else (second,):
             storage.remove(path)

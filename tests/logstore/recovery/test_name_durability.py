@@ -64,7 +64,8 @@ def lose_power_in_a_truncation(operations: int, seed: int) -> tuple[Log, bool]:
     except PowerLossError:
         has_finished = False
     else:
-        has_finished, synced = True, log.recovery_point
+        has_finished = True
+        synced = log.recovery_point
     storage.crash()
     return open_log(storage, recovery_point=synced), has_finished
 

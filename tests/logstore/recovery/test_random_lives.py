@@ -35,7 +35,8 @@ class Life:
     """A log, and the batches that it must have. The public methods are the steps."""
 
     def __init__(self, seed: int, do_all: DoAll) -> None:
-        self._rng = rng = random.Random(seed)
+        rng = random.Random(seed)
+        self._rng = rng
         self._do_all = do_all
         is_current = seed % 4 > 0
         self._config = LogConfig(
@@ -52,7 +53,9 @@ class Life:
         if seed % 3 == 0:
             take_luck(self._storage)
         self._written: list[Written] = []
-        self._start = self._synced = self._epoch = 0
+        self._start = 0
+        self._synced = 0
+        self._epoch = 0
         self._has_rotten_entries = False
         self._open()
 
@@ -81,7 +84,8 @@ class Life:
                 self._produce(producer_id, state)
 
     def _produce(self, producer_id: int, state: Producer) -> None:
-        rng, verifications = self._rng, self._log.producers.verifications
+        rng = self._rng
+        verifications = self._log.producers.verifications
         records = [(NOW_MS - rng.randrange(50), b"k", rng.randbytes(rng.randrange(60)))] * rng.randint(1, 3)
         if producer_id < 0:
             self._write(build_batch(records), Origin.CLIENT)
@@ -154,7 +158,8 @@ class Life:
         self._log.request_start(self._start)
 
     def empty(self) -> None:
-        self._start = self._synced = max(0, self._end + self._rng.randint(-9, 9))
+        self._start = max(0, self._end + self._rng.randint(-9, 9))
+        self._synced = self._start
         self._written = []
         self._log.reset_to(self._start)
         self.sync()
@@ -221,7 +226,8 @@ class Life:
         """Bits flip, or a segment loses its end, after a stop of any kind. A healthy replica helps."""
         if self._start == self._end or not self._config.keeps_entries:
             return
-        rng, healthy = self._rng, Replica(self._config)
+        rng = self._rng
+        healthy = Replica(self._config)
         healthy.log.reset_to(self._written[0].header.base_offset)
         healthy.log.append_as_follower(b"".join(batch.data for batch in self._written))
         is_clean = rng.random() < 0.5

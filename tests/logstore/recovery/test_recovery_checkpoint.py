@@ -73,7 +73,9 @@ def restarted_once() -> Replica:
 
 
 def test_only_the_batches_after_the_checkpoint_are_applied(monkeypatch: pytest.MonkeyPatch) -> None:
-    replica, noted, note = restarted_once(), [], Segment.note
+    replica = restarted_once()
+    noted = []
+    note = Segment.note
     monkeypatch.setattr(Segment, "note", lambda *arguments: noted.append(note(*arguments)))
     log = replica.open(recovery_point=5)
     assert log.end_offset == 13
@@ -83,7 +85,8 @@ def test_only_the_batches_after_the_checkpoint_are_applied(monkeypatch: pytest.M
 
 @pytest.mark.parametrize("name", [f"{0:020}.log", LEADER_EPOCHS, RECOVERY_CHECKPOINT])
 def test_a_checkpoint_hides_no_flipped_bit(name: str) -> None:
-    replica, path = restarted_once(), f"{DIRECTORY}/{name}"
+    replica = restarted_once()
+    path = f"{DIRECTORY}/{name}"
     for byte in range(0, replica.storage.open(path).size(), stride()):
         replica.storage.flip_bit(path, 8 * byte + 7)
         assert recovered_state(replica) == recovered_state(replica, without=RECOVERY_CHECKPOINT), byte
@@ -92,7 +95,9 @@ def test_a_checkpoint_hides_no_flipped_bit(name: str) -> None:
 
 @pytest.mark.parametrize("seed", range(0, 12, stride()))
 def test_an_outdated_checkpoint_changes_no_recovery(seed: int) -> None:
-    replica, rng, epoch = Replica(CONFIG), random.Random(seed), 0
+    replica = Replica(CONFIG)
+    rng = random.Random(seed)
+    epoch = 0
     for step in range(80):
         log = replica.log
         match rng.randrange(25):
@@ -147,7 +152,8 @@ def test_checkpoints_go_on_saving_work_after_a_change(change: str, monkeypatch: 
         write(log, 0)
     if change == "roll":
         roll(log._content)
-    noted, note = [], Segment.note
+    noted = []
+    note = Segment.note
     monkeypatch.setattr(Segment, "note", lambda *arguments: noted.append(note(*arguments)))
     assert replica.open(recovery_point=log.recovery_point).end_offset == log.end_offset
     assert len(noted) <= INTERVAL

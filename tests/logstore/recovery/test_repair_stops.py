@@ -82,7 +82,8 @@ def test_a_stop_at_any_operation_loses_nothing(
     done = False
     while not done:
         storage, rotten, healthy = prepared(config, cleaned, do_all, operations)
-        end, wanted = rotten.log.end_offset, table(healthy.log)
+        end = rotten.log.end_offset
+        wanted = table(healthy.log)
         cleaned_to = rotten.log.compaction.cleaned_to
         storage.lose_power_after(operations)
         with contextlib.suppress(PowerLossError):

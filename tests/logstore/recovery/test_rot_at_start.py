@@ -44,14 +44,16 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
     do_all: DoAll, config: LogConfig, segment: int, place: str, clean: bool
 ) -> None:
     (healthy,) = filled(SMALL)
-    wanted, end = batches_of(healthy.log), healthy.log.end_offset
+    wanted = batches_of(healthy.log)
+    end = healthy.log.end_offset
     producers = {state.producer_id: state.last_sequence for state in healthy.log.producers}
     for byte in range(0, HEADER + 1, stride()):
         (replica,) = filled(config)
         path = replica.segments()[segment]
         replica.close_cleanly()
         replica.storage.flip_bit(path, 8 * (batch_position(replica, path, place) + byte) + byte % 8)
-        replica.log = log = replica.open(clean=clean, recovery_point=end)
+        log = replica.open(clean=clean, recovery_point=end)
+        replica.log = log
         assert (log.start_offset, log.end_offset, log.recovered) == (0, end, None), byte
         assert log.apply_retention(NOW_MS, end) == 0
         assert not (config.keeps_entries and log.is_barred), byte
@@ -98,7 +100,8 @@ def test_a_flipped_bit_in_an_index_snapshot_or_checkpoint_loses_no_record(
     kind: str, clean: bool, config: object
 ) -> None:
     (healthy,) = filled(config)  # type: ignore[arg-type]
-    wanted, end = batches_of(healthy.log), healthy.log.end_offset
+    wanted = batches_of(healthy.log)
+    end = healthy.log.end_offset
     names = [name for name in healthy.storage.list(DIRECTORY) if name.endswith(kind)]
     for name in names[-2:]:
         size = healthy.storage.open(f"{DIRECTORY}/{name}").size()
@@ -129,7 +132,8 @@ def test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches(
     do_all: DoAll, clean: bool, config: LogConfig
 ) -> None:
     (healthy,) = filled(config)
-    wanted, end = batches_of(healthy.log), healthy.log.end_offset
+    wanted = batches_of(healthy.log)
+    end = healthy.log.end_offset
     assert epochs_of(healthy.log) == EPOCHS
     path = f"{DIRECTORY}/leader-epoch-checkpoint"
     for number, wrong in [
@@ -145,7 +149,8 @@ def test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches(
         (replica,) = filled(config)
         replica.close_cleanly()
         replica.storage.write_text_atomically(path, "\n".join(["0", "3", *entries, ""]))
-        replica.log = log = replica.open(clean=clean, recovery_point=end)
+        log = replica.open(clean=clean, recovery_point=end)
+        replica.log = log
         assert (log.end_offset, log.recovered) == (end, None), wrong
         verify_all(log, do_all)
         assert not log.integrity.damaged, wrong
@@ -160,14 +165,16 @@ def test_one_changed_epoch_in_a_batch_does_not_mislead_a_log_without_checkpoint(
     do_all: DoAll, clean: bool
 ) -> None:
     (healthy,) = filled(SMALL)
-    wanted, end = batches_of(healthy.log), healthy.log.end_offset
+    wanted = batches_of(healthy.log)
+    end = healthy.log.end_offset
     for segment in range(len(healthy.segments()) - 1):
         (replica,) = filled(SMALL)
         path = replica.segments()[segment]
         replica.close_cleanly()
         replica.storage.remove(f"{DIRECTORY}/leader-epoch-checkpoint")
         replica.storage.flip_bit(path, 8 * (batch_position(replica, path, "middle") + 14))
-        replica.log = log = replica.open(clean=clean, recovery_point=end)
+        log = replica.open(clean=clean, recovery_point=end)
+        replica.log = log
         repair_all(log, healthy.log, do_all)
         assert (epochs_of(log), batches_of(log), log.is_barred) == (EPOCHS, wanted, False)
 
@@ -181,7 +188,8 @@ def test_recovery_keeps_no_epoch_that_the_next_batch_refutes(config: LogConfig, 
             append(replica.log, 0, number // 3)
             if number + 1 == synced:
                 replica.log.sync()
-        wanted, found = batches_of(replica.log), replica.log.read(offset, 1, up_to=12)
+        wanted = batches_of(replica.log)
+        found = replica.log.read(offset, 1, up_to=12)
         replica.log.close(clean=False)
         replica.storage.flip_bit(found.file.path, 8 * (found.position + 15))
         kept = readable(replica.open(recovery_point=synced))
@@ -191,7 +199,8 @@ def test_recovery_keeps_no_epoch_that_the_next_batch_refutes(config: LogConfig, 
 
 def test_a_last_epoch_beyond_a_new_leaders_own_is_damage(do_all: DoAll) -> None:
     """Followers would refuse a batch from an epoch that the metadata have not reached."""
-    replica, healthy = Replica(), Replica()
+    replica = Replica()
+    healthy = Replica()
     for epoch in (0, 0, 1 << 20):
         append(replica.log, 0, epoch)
         append(healthy.log, 0, 0)
@@ -206,7 +215,8 @@ def test_a_last_epoch_beyond_a_new_leaders_own_is_damage(do_all: DoAll) -> None:
 
 def test_a_flipped_offset_of_the_last_synced_batch_does_not_pass_for_compaction() -> None:
     (replica,) = filled(COMPACTED)
-    path, end = replica.segments()[-1], replica.log.end_offset
+    path = replica.segments()[-1]
+    end = replica.log.end_offset
     rot(replica, path, batch_position(replica, path, "last") + 7)
     assert replica.log.end_offset == end
 

@@ -11,7 +11,9 @@ from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from tests.rotten_logs import NOW_MS, Replica, append, batches_of
 
-BASE_OFFSET_END, LENGTH_AT, LAST_OFFSET_DELTA_END = 8, 9, 27
+BASE_OFFSET_END = 8
+LENGTH_AT = 9
+LAST_OFFSET_DELTA_END = 27
 
 
 def with_rotten_length(count: int, offset: int, recovery_point: int) -> Replica:

@@ -50,7 +50,9 @@ def restart(replica: Replica) -> None:
 @pytest.mark.parametrize("restarts_first", [False, True])
 @pytest.mark.parametrize("history", ["tCtAp", "ptAp", "tCp"])
 def test_transactions_are_as_before_after_a_repair(do_all: DoAll, history: str, restarts_first: bool) -> None:
-    healthy, replica, end = written(history).log, written(history), len(history)
+    healthy = written(history).log
+    replica = written(history)
+    end = len(history)
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
     replica.log = replica.open(recovery_point=2)
@@ -77,7 +79,8 @@ def test_a_snapshot_from_before_the_first_segment_opens_no_transaction() -> None
 def test_a_corrupt_batch_that_producer_state_is_read_from_does_not_stop_the_start(
     do_all: DoAll, has_snapshots: bool
 ) -> None:
-    healthy, replica = written("ttCp").log, written("ttCp")
+    healthy = written("ttCp").log
+    replica = written("ttCp")
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[2], MAGIC_BIT)
     if not has_snapshots:
@@ -135,7 +138,8 @@ def test_transactions_between_the_steps_of_a_repair_count(do_all: DoAll, segment
 def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
     do_all: DoAll, steps_taken: int
 ) -> None:
-    replica, healthy = with_rotten_second_segment(do_all, "t" * 300), written("tCt").log
+    replica = with_rotten_second_segment(do_all, "t" * 300)
+    healthy = written("tCt").log
     left = [None] * steps_taken  # `pop` ends the repair when the list is empty
     with contextlib.suppress(IndexError):
         repair(replica.log, healthy, lambda steps: run(guarded(steps, left.pop)))
@@ -151,7 +155,9 @@ def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
 def test_a_repair_that_skips_deleted_records_opens_no_transaction(
     do_all: DoAll, history: str, clean: bool
 ) -> None:
-    healthy, replica, end = written(history, 360).log, written(history, 360), len(history)
+    healthy = written(history, 360).log
+    replica = written(history, 360)
+    end = len(history)
     position = replica.log.read(end - 4, 1, up_to=end).position
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[-1], 8 * (position + 30))
@@ -164,7 +170,8 @@ def test_a_repair_that_skips_deleted_records_opens_no_transaction(
 
 @pytest.mark.parametrize("byte", [5, 9, 50, 69], ids=["offset", "length", "producer id", "marker type"])
 def test_the_rebuild_trusts_no_later_corrupt_batch(do_all: DoAll, byte: int) -> None:
-    healthy, replica = written("tCtAp").log, with_rotten_second_segment(do_all, "")
+    healthy = written("tCtAp").log
+    replica = with_rotten_second_segment(do_all, "")
     replica.log.config = replica.config
     append(replica, "Ap")
     rot(replica, replica.segments()[3], byte)
@@ -191,7 +198,8 @@ def test_recovery_from_a_compacted_segment_opens_no_transaction(do_all: DoAll, h
 
 
 def test_a_repair_from_a_replica_without_the_marker_opens_no_transaction(do_all: DoAll) -> None:
-    healthy, replica = compacted(do_all, "tCppp", 150).log, compacted(do_all, "tCppp")
+    healthy = compacted(do_all, "tCppp", 150).log
+    replica = compacted(do_all, "tCppp")
     replica.log.request_start(1)
     assert replica.log.apply_retention(NOW_MS, 1) == 1
     replica.close_cleanly()
@@ -205,7 +213,8 @@ def test_a_repair_from_a_replica_without_the_marker_opens_no_transaction(do_all:
 
 @pytest.mark.parametrize("offset", [1, 2])
 def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, offset: int) -> None:
-    healthy, replica = written("ptCpp", 1000).log, written("ptCpp", 1000)
+    healthy = written("ptCpp", 1000).log
+    replica = written("ptCpp", 1000)
     producer_id_at = replica.log.read(offset, 1, up_to=5).position + 50
     rot(replica, replica.segments()[0], producer_id_at)
     replica.log.truncate_to(4)
@@ -217,7 +226,8 @@ def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, of
 @pytest.mark.parametrize("wrong", [0, 1, 3, 4, 99])
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_a_replay_trusts_no_base_offset(do_all: DoAll, wrong: int, has_snapshot: bool) -> None:
-    healthy, replica = written("pptpppp", 2000).log, written("pp", 2000)
+    healthy = written("pptpppp", 2000).log
+    replica = written("pp", 2000)
     if has_snapshot:
         restart(replica)
     append(replica, "tpppp")
@@ -240,7 +250,8 @@ def recovered(history: str, rotten: int) -> Replica:
 
 def refused(replica: Replica) -> list[int]:
     """The offsets at which a reader of committed records gets an error."""
-    log, found = replica.log, []
+    log = replica.log
+    found = []
     for offset in range(log.start_offset, log.end_offset):
         try:
             log.aborted_transactions(offset, log.read(offset, 1, up_to=log.end_offset).next_offset)
@@ -331,7 +342,8 @@ def test_a_power_loss_after_compaction_opens_no_transaction() -> None:
     for seed in range(20):
         replica = written("tCpp|", seed=seed)
         log = replica.log
-        log.config = replica.config = LogConfig(segment_bytes=100, cleanup_policy="compact")
+        log.config = LogConfig(segment_bytes=100, cleanup_policy="compact")
+        replica.config = log.config
         log.expire_producers(2 * NOW_MS)
         for turn in range(1, 4):
             log.compaction.cleaned_to = 0

@@ -17,7 +17,9 @@ from logstore.segments.segment_files import SegmentFile
 from logstore.steps import run
 from tests.rotten_logs import NOW_MS, Replica, batches_of, readable
 
-LENGTH, MAGIC, CHECKSUM = 8, 16, 17
+LENGTH = 8
+MAGIC = 16
+CHECKSUM = 17
 """Positions in a batch."""
 
 
@@ -41,7 +43,8 @@ def test_a_short_file_costs_few_reads(kept: int, monkeypatch: pytest.MonkeyPatch
     """The search runs on the event loop, and a failed read counts as a short read."""
     replica, segment, batches = log_of([bytes(10_000)] * 3)
     segment.file.truncate(kept * len(batches[0]))
-    reads, read_at = [], SegmentFile.read_at
+    reads = []
+    read_at = SegmentFile.read_at
 
     def counted(*arguments: Any) -> bytes:
         reads.append(None)
@@ -86,7 +89,8 @@ def test_a_recovery_never_resumes_at_a_batch_inside_a_record(byte: int, number: 
     replica, segment, batches = log_of(inner[shift : shift + 4], interval=0)
     segment.file.write_at(number * len(batches[0]) + byte, b"\xff")
     replica.close_cleanly()
-    log, served = replica.open(clean=False, recovery_point=4), {}
+    log = replica.open(clean=False, recovery_point=4)
+    served = {}
     for offset in range(log.end_offset):
         with contextlib.suppress(KafkaError):
             served[offset] = log.read(offset, 1, up_to=offset + 1).bytes()

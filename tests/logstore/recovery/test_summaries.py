@@ -79,7 +79,8 @@ def test_starts_with_and_without_a_summary_keep_the_log(
     monkeypatch.setattr(summaries, "SMALL_SEGMENT", small)
     rng = random.Random(seed)
     storage = MemoryStorage(rng)
-    log, epoch = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS), 0
+    log = Log.open(storage, DIRECTORY, CONFIG, now_ms=NOW_MS)
+    epoch = 0
     for _ in range(12):
         for _ in range(rng.choice((0, 1, 9))):
             epoch += rng.random() < 0.2
@@ -88,7 +89,8 @@ def test_starts_with_and_without_a_summary_keep_the_log(
             append(log, epoch, producer_id=7, producer_epoch=0, base_sequence=sequence)
         if rng.random() < 0.3:
             log.truncate_to(rng.randint(0, log.end_offset))
-        before, end = answers(log), log.end_offset
+        before = answers(log)
+        end = log.end_offset
         summary = close(log)
         storage.crash()
         if summary is not None and rng.random() < 0.7:
@@ -139,7 +141,8 @@ def test_a_log_that_changes_after_its_preparation_gets_no_summary(open_log) -> N
 @pytest.mark.parametrize("number", [0, 1])
 @pytest.mark.parametrize("harm", ["remove", "shorten", "replace"])
 def test_a_changed_segment_voids_the_summary(place: tuple[Storage, str], harm: str, number: int) -> None:
-    storage, directory = place[0], f"{place[1]}/t-0"
+    storage = place[0]
+    directory = f"{place[1]}/t-0"
     log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
     while log.segment_count < 2:
         append(log)
@@ -183,7 +186,8 @@ def test_rot_in_a_committed_last_batch_is_never_served(
         log = Log.open(memory, directory, CONFIG, now_ms=NOW_MS)
         for _ in range(earlier):
             append(log)
-        position, offset = log.size, append(log).first_offset
+        position = log.size
+        offset = append(log).first_offset
         written = log.read(offset, 1, up_to=log.end_offset).bytes()
         summary = close(log)
         memory.flip_bit(path_of(directory, 0, LOG), 8 * position + bit)
@@ -206,7 +210,8 @@ def test_a_committed_log_opens_no_file_before_its_first_use(tmp_path: Path) -> N
         links = (os.path.realpath(name) for name in Path("/proc/self/fd").iterdir())
         return [link for link in links if link.startswith(directory)]
 
-    storage, directory = LocalStorage(), f"{tmp_path.resolve()}/t-0"
+    storage = LocalStorage()
+    directory = f"{tmp_path.resolve()}/t-0"
     log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
     while log.segment_count < 3:
         append(log)
@@ -264,7 +269,8 @@ def test_rot_in_an_earlier_batch_is_found_by_the_verification(open_log, memory, 
 def test_a_log_works_without_a_descriptor_of_its_own(place, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("logs_have_their_share", "descriptors_are_scarce"):
         monkeypatch.setattr(segment_files, name, lambda _: True)
-    storage, directory = place[0], f"{place[1]}/t-0"
+    storage = place[0]
+    directory = f"{place[1]}/t-0"
     log = Log.open(storage, directory, CONFIG, now_ms=NOW_MS)
     for _ in range(20):
         append(log)

@@ -48,7 +48,8 @@ class AutopilotCluster(Cluster):
         self.directories = 1
         self.lost: set[int] = set()
         self.roster: Roster | None = None
-        self.census, self.standstill = Census(), Standstill()
+        self.census = Census()
+        self.standstill = Standstill()
         self.start(*brokers, racks=racks)
 
     def topic(self, name: str, partitions: int, replicas: int = -1, size: int = 0, **configs: str) -> None:
@@ -90,7 +91,8 @@ class AutopilotCluster(Cluster):
         )
 
     def situation(self) -> Situation:
-        image, used = self.image, self.used() if self.capacities else Counter[int]()
+        image = self.image
+        used = self.used() if self.capacities else Counter[int]()
         active = frozenset(each.broker_id for each in image.active_brokers())
         learners = frozenset(each.node_id for each in (self.roster.learners if self.roster else ()))
         lost = frozenset(self.lost)
@@ -116,7 +118,8 @@ class AutopilotCluster(Cluster):
 
     def steer(self, plan: Plan | None = None) -> SteerReply:
         """Take one round, and check that it has harmed no partition."""
-        plan, before = plan or self.plan(), self.image
+        plan = plan or self.plan()
+        before = self.image
         replies = [each for each in map(self.ask, plan.commands(1024)) if isinstance(each, SteerReply)]
         self._check_no_harm(before)
         return SteerReply(
@@ -127,7 +130,8 @@ class AutopilotCluster(Cluster):
 
     def copy(self, *only: int) -> None:
         """Let all replicas on active brokers catch up, or those on the brokers `only`."""
-        before, by_leader = self.image, dict[int, list[AlterPartitionItem]]()
+        before = self.image
+        by_leader = dict[int, list[AlterPartitionItem]]()
         for topic, number, each in before.topics.partitions():
             isr = [
                 one
@@ -156,9 +160,11 @@ class AutopilotCluster(Cluster):
         raise AssertionError(f"no rest after {MAX_ROUNDS} rounds: {moves[-5:]}")
 
     def _check_no_harm(self, before: MetadataImage) -> None:
-        old, new = View(self.config, before), View(self.config, self.image)
+        old = View(self.config, before)
+        new = View(self.config, self.image)
         for entry in before.topics.partitions():
-            was, now = entry.partition, self.partition(entry.topic.name, entry.number)
+            was = entry.partition
+            now = self.partition(entry.topic.name, entry.number)
             assert len(now.isr) >= min(len(was.isr), len(was.replicas) - len(was.removing))
             assert len(now.replicas) - len(now.removing) >= len(was.replicas) - len(was.adding)
             assert now.has_leader or now == was

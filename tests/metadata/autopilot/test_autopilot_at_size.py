@@ -34,7 +34,8 @@ def cluster_with(partitions: int, *brokers: int, racks: dict[int, str] | None = 
 
 def calls_of_steps(cluster: AutopilotCluster) -> tuple[list[int], Plan]:
     steps = decide(cluster.situation(), cluster.census, cluster.standstill)
-    calls, results = [], [None]
+    calls = []
+    results = [None]
     while not isinstance(results[-1], Done):
         calls.append(calls_of(lambda: results.append(advance(steps))))
     return calls, results[-1].result[0]
@@ -126,7 +127,8 @@ def test_a_leader_sends_a_limited_number_of_copies_and_its_heirs_take_turns() ->
 
 def test_an_abandoned_decision_leaves_no_wrong_counts() -> None:
     cluster = cluster_with(500, 1, 2, 3)
-    situation, census = cluster.situation(), Census()
+    situation = cluster.situation()
+    census = Census()
     abandoned = census.update(situation.view.image, situation.sizes)
     advance(abandoned)
     abandoned.close()
@@ -137,7 +139,8 @@ def test_an_abandoned_decision_leaves_no_wrong_counts() -> None:
 def test_a_census_forgets_the_rack_of_an_unregistered_broker() -> None:
     cluster = AutopilotCluster(1, 2, 3, 4, racks=dict(enumerate("aabb", 1)))
     cluster.topic("t", 8, 3)
-    kept, new = Census(), Census()
+    kept = Census()
+    new = Census()
     run_to_end(kept.update(cluster.image, {}))
     cluster.fence(1)
     cluster.ask(UnregisterBroker(1))

@@ -288,7 +288,8 @@ def test_a_pause_shows_the_next_moves_and_begins_none() -> None:
 
 
 def test_brokers_throttle_a_move_for_as_long_as_it_is_recorded() -> None:
-    cluster, configuration = AutopilotCluster(1, 2, 3), BrokerConfiguration(1, {})
+    cluster = AutopilotCluster(1, 2, 3)
+    configuration = BrokerConfiguration(1, {})
     cluster.topic("t", 1)
     cluster.start(4)
     cluster.ask(SetDrain(3))

@@ -19,7 +19,8 @@ def roster(term_age: float, *, is_third_up: bool = False) -> Roster:
 
 
 def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
-    memory, settings = AutopilotMemory(), AutopilotCluster(1).situation().settings
+    memory = AutopilotMemory()
+    settings = AutopilotCluster(1).situation().settings
     for began in range(0, 901, 3):
         memory.note_leadership(began, has_leader=True, is_active=True)
         assert not memory.standing(roster(0), settings, began).lost_controllers
@@ -31,7 +32,8 @@ def test_short_terms_add_up_to_a_lost_voter_and_a_steady_learner() -> None:
 
 
 def test_the_time_without_an_active_controller_does_not_count() -> None:
-    cluster, memory = AutopilotCluster(1, 2), AutopilotMemory()
+    cluster = AutopilotCluster(1, 2)
+    memory = AutopilotMemory()
     cluster.fence(2)
     memory.observe(cluster.image, 0.0)
     memory.note_leadership(100, has_leader=False, is_active=False)
@@ -41,7 +43,8 @@ def test_the_time_without_an_active_controller_does_not_count() -> None:
 
 
 def test_a_standby_begins_again_after_what_may_have_been_an_outage() -> None:
-    cluster, memory = AutopilotCluster(1, 2, 3), AutopilotMemory()
+    cluster = AutopilotCluster(1, 2, 3)
+    memory = AutopilotMemory()
     memory.note_leadership(0, has_leader=True, is_active=False)
     cluster.fence(2, 3)
     memory.observe(cluster.image, 0.0)

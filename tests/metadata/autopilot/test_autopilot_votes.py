@@ -133,7 +133,8 @@ def test_a_lost_voter_does_not_count_while_it_lingers_as_a_learner() -> None:
 
 
 def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
-    cluster, memory = AutopilotCluster(1, 2), AutopilotMemory()
+    cluster = AutopilotCluster(1, 2)
+    memory = AutopilotMemory()
     cluster.fence(2)
     memory.observe(cluster.image, 0.0)
     situation = cluster.situation()
@@ -151,7 +152,8 @@ def test_a_broker_is_lost_after_its_time_outside_an_outage() -> None:
 
 
 def test_the_rate_doubles_while_a_move_gets_no_nearer() -> None:
-    cluster, memory = AutopilotCluster(1), AutopilotMemory()
+    cluster = AutopilotCluster(1)
+    memory = AutopilotMemory()
     cluster.topic("t", 1, size=GIB)
     cluster.start(2, 3)
     cluster.steer()

@@ -42,7 +42,8 @@ def all_die(cluster, min_isr: int, **configs: str) -> None:
 
 def report(cluster, broker: int, epochs: str, *, waited: float = 0.0, is_older_copy: bool = False) -> int:
     """Send a heartbeat with the broker's log of t-0, and return the partition's leader."""
-    topic_id, epoch = cluster.image.topics.by_name["t"].topic_id, cluster.partition().leader_epoch
+    topic_id = cluster.image.topics.by_name["t"].topic_id
+    epoch = cluster.partition().leader_epoch
     log = log_of(epochs)._replace(topic_id=topic_id, leader_epoch=epoch, waited=waited)
     offset = cluster.image.offset
     cluster.ask(
@@ -95,7 +96,8 @@ def test_a_report_of_an_earlier_leader_epoch_does_not_count(cluster):
     """Broker 2 has copied further records since its delayed heartbeat."""
     all_die(cluster, 1)
     start(cluster, 1, 2, 3)
-    topic_id, epoch = cluster.image.topics.by_name["t"].topic_id, cluster.partition().leader_epoch
+    topic_id = cluster.image.topics.by_name["t"].topic_id
+    epoch = cluster.partition().leader_epoch
     delayed = log_of("0")._replace(topic_id=topic_id, leader_epoch=epoch - 1)
     cluster.ask(BrokerHeartbeat(2, cluster.epochs[2], cluster.image.offset, log_ends=(delayed,)))
     assert [report(cluster, 1, "00"), report(cluster, 3, "00")] == [NO_LEADER, NO_LEADER]

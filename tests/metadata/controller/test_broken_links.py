@@ -107,7 +107,8 @@ def test_only_an_in_sync_replica_takes_over(make_cluster: Make) -> None:
 def test_leadership_rests_under_every_set_of_broken_links(make_cluster: Make, min_isr: int) -> None:
     links = list(permutations((1, 2, 3), 2))
     for broken in (each for count in range(7) for each in combinations(links, count)):
-        cluster, seen = started(make_cluster, min_isr=min_isr), []
+        cluster = started(make_cluster, min_isr=min_isr)
+        seen = []
         for _ in range(4):
             for source in (1, 2, 3):
                 report(cluster, source, *(target for each, target in broken if each == source))

@@ -9,7 +9,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.clocks import TOLERANCE_MS, MachineClocks
 
 NOW_MS = 1_700_000_000_000
-RIGHT, AHEAD, BEHIND = NOW_MS, NOW_MS + 300 * TOLERANCE_MS, 0
+RIGHT = NOW_MS
+AHEAD = NOW_MS + 300 * TOLERANCE_MS
+BEHIND = 0
 
 
 def starts(

@@ -137,7 +137,8 @@ def test_a_disk_that_has_moved_keeps_its_id(cluster, has_met):
 
 
 def test_the_controller_remembers_few_clones(cluster):
-    first, *_ = clones = [elsewhere(cluster, 1) for _ in range(MAX_DUPLICATES + 1)]
+    clones = [elsewhere(cluster, 1) for _ in range(MAX_DUPLICATES + 1)]
+    first, *_ = clones
     for clone in clones:
         cluster.refused(clone)
     cluster.pass_time(3)

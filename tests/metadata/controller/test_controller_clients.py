@@ -59,7 +59,8 @@ def test_a_snapshot_has_them(cluster: Any) -> None:
 
 
 def test_the_error_of_a_users_first_entry_comes_before_the_duplicate(cluster: Any) -> None:
-    valid, weak = ScramUpsertion("u", 1, 4096, b"s", b"p"), ScramUpsertion("u", 2, 1, b"s", b"p")
+    valid = ScramUpsertion("u", 1, 4096, b"s", b"p")
+    weak = ScramUpsertion("u", 2, 1, b"s", b"p")
     for changes, code in (
         ((weak, valid), ErrorCode.UNACCEPTABLE_CREDENTIAL),
         ((valid, weak), ErrorCode.DUPLICATE_RESOURCE),

@@ -21,7 +21,9 @@ from metadata.controller.commands.all_commands import (
 from metadata.levels import CLUSTER_VERSION, Level
 from metadata.records import ConfigRecord, ConfigResourceType, FeatureLevelRecord
 
-TOPIC, BROKER, GROUP = 2, 4, 32
+TOPIC = 2
+BROKER = 4
+GROUP = 32
 SET, DELETE, APPEND, SUBTRACT = AlterConfigOp
 
 
@@ -329,7 +331,8 @@ def test_a_controller_is_a_broker_resource(make_cluster):
 @pytest.mark.parametrize("level", [Level.QUEUES, Level.BEST_COPY])
 def test_the_client_that_sets_a_key_of_dead_letters_is_their_sponsor(scene, level):
     scene.inherit(FeatureLevelRecord(CLUSTER_VERSION, level))
-    name, copies = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
+    name = "errors.deadletterqueue.topic.name"
+    copies = "errors.deadletterqueue.copy.record.enable"
 
     def sponsor_after(user: str, *ops: ConfigAlteration, replace: bool = False) -> str | None:
         client = Sponsor("::1", user).text() if user else ""

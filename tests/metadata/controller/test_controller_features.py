@@ -73,7 +73,8 @@ def test_validation_changes_nothing(featured: Any) -> None:
 
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda each: each.name)
 def test_each_of_kafkas_features_takes_each_of_its_levels(featured: Any, feature: Feature) -> None:
-    name, top = feature.name, feature.finalized
+    name = feature.name
+    top = feature.finalized
     before = featured.image
     assert featured.ask(update((name, top, UP))) == EmptyReply()
     for kind in UpgradeType:

@@ -14,7 +14,8 @@ from metadata.records import FeatureLevelRecord, PeerEndpoint
 from metadata.snapshot import decode_snapshot, encode_snapshot
 from tests.metadata.conftest import Cluster, unchecked_cluster
 
-X, Y = PeerEndpoint("x", 9093), PeerEndpoint("y", 9093)
+X = PeerEndpoint("x", 9093)
+Y = PeerEndpoint("y", 9093)
 
 
 @pytest.fixture

@@ -221,12 +221,10 @@ class Cluster(RuleBasedStateMachine):
             for partition in self.partitions.values():
                 log = partition.logs.get(broker, [])
                 del log[max(0, len(log) - loss) :]
-        process.alive, process.epoch, process.clean_epoch, process.should_stop = (
-            True,
-            reply.broker_epoch,
-            -1,
-            False,
-        )
+        process.alive = True
+        process.epoch = reply.broker_epoch
+        process.clean_epoch = -1
+        process.should_stop = False
         assert reply.broker_epoch <= self.image.offset
 
     @rule(broker=st.sampled_from(BROKERS))
@@ -285,7 +283,8 @@ class Cluster(RuleBasedStateMachine):
     def stop_cleanly(self, broker: int) -> None:
         process = self.processes[broker]
         if process.alive and process.should_stop:
-            process.alive, process.clean_epoch = False, process.epoch
+            process.alive = False
+            process.clean_epoch = process.epoch
 
     @rule(broker=st.sampled_from(BROKERS), up=st.booleans())
     def stream(self, broker: int, up: bool) -> None:

@@ -74,7 +74,8 @@ def test_a_refused_proposal_gets_the_current_state(scene, isr, epochs, sender, c
     scene.ask(ElectLeaders(ElectionType.PREFERRED))
     partition = scene.partition()
     assert (partition.leader, partition.leader_epoch, partition.partition_epoch) == (1, 2, 3)
-    leader_epoch, partition_epoch = 2 + epochs[0], 3 + epochs[1]
+    leader_epoch = 2 + epochs[0]
+    partition_epoch = 3 + epochs[1]
     proposal = scene.proposal(isr, leader_epoch=leader_epoch, partition_epoch=partition_epoch)
     result = scene.alter_isr(proposal, sender)
     assert result.error_code is code

@@ -39,7 +39,8 @@ def calls_for_each_heartbeat(cluster: Any, brokers: int, fate: str) -> float:
     cluster.start(*range(1, brokers + 1))
     if fate == "fenced":
         cluster.fence(1)
-    image, controller = cluster.image, cluster.controller
+    image = cluster.image
+    controller = cluster.controller
 
     def two_rounds() -> None:
         for broker_id in [*range(1 if fate == "unreachable" else 2, brokers + 1)] * 2:
@@ -72,7 +73,8 @@ def test_a_round_without_expiries_looks_at_one_session() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.none() | st.integers(0, 9), st.none() | st.integers(0, 9))))
 def test_deadlines_agree_with_a_search(changes: list[tuple[int, int | None, int | None]]) -> None:
-    deadlines, expected = Deadlines(), {}
+    deadlines = Deadlines()
+    expected = {}
     for key, deadline, now in changes:
         if deadline is None:
             deadlines.drop(key)

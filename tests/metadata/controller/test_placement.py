@@ -168,14 +168,16 @@ def assert_within_a_tenth(cluster: Cluster) -> None:
 )
 @pytest.mark.parametrize("has_one_request", [False, True])
 def test_many_topics_load_all_brokers_alike(brokers, racks, partitions, has_one_request):
-    cluster, topics = cluster_of(brokers, racks), new_topics(-(-12 * brokers // partitions), partitions)
+    cluster = cluster_of(brokers, racks)
+    topics = new_topics(-(-12 * brokers // partitions), partitions)
     for some in [topics] if has_one_request else [(each,) for each in topics]:
         cluster.ask(CreateTopics(some))
     assert_within_a_tenth(cluster)
 
 
 def test_added_partitions_load_all_brokers_alike():
-    cluster, topics = cluster_of(12, "consecutive"), new_topics(60, 1)
+    cluster = cluster_of(12, "consecutive")
+    topics = new_topics(60, 1)
     cluster.ask(CreateTopics(topics))
     cluster.ask(CreatePartitions(tuple(NewPartitions(each.name, 3) for each in topics)))
     assert_within_a_tenth(cluster)
@@ -183,7 +185,8 @@ def test_added_partitions_load_all_brokers_alike():
 
 
 def test_topics_that_exist_already_add_no_load():
-    cluster, known = cluster_of(6), new_topics(60, 1)
+    cluster = cluster_of(6)
+    known = new_topics(60, 1)
     cluster.ask(CreateTopics(known))
     pairs = zip(known, new_topics(60, 1, prefix="u"), strict=True)
     cluster.ask(CreateTopics(tuple(each for pair in pairs for each in pair)))
@@ -249,7 +252,8 @@ def test_no_step_of_a_long_placement_is_long():
 )
 def test_brokers_that_are_down_cost_no_rack(nodes, factor, seed):
     brokers = [broker(number, *each) for number, each in enumerate([("a", BrokerState.ACTIVE), *nodes])]
-    racks, factor = {each.rack for each in brokers}, min(factor, len(brokers))
+    racks = {each.rack for each in brokers}
+    factor = min(factor, len(brokers))
     for replicas in place(brokers, 12, factor, seed):
         chosen = [brokers[each] for each in replicas]
         assert len({each.rack for each in chosen}) == min(factor, len(racks))

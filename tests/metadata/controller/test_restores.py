@@ -33,7 +33,8 @@ from replication.backups import restored_metadata
 
 SOURCE = BackupSource(("file:///bucket",), "catalogs/7", 7)
 ONE = RestoreOneTopic(SOURCE, BackedUpTopic("t", UUID(int=5), 2, 3, {"min.insync.replicas": "3"}))
-BROKER, GROUP = ConfigResourceType.BROKER, ConfigResourceType.GROUP
+BROKER = ConfigResourceType.BROKER
+GROUP = ConfigResourceType.GROUP
 
 
 def test_an_import_may_be_repeated_and_leaves_out_what_belongs_to_machines(

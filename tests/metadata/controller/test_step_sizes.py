@@ -186,7 +186,8 @@ def test_a_handover_replaces_each_topic_about_once_and_small_topics_first() -> N
     cluster = with_topics(1, 5000)
     cluster.ask(CreateTopics(tuple(NewTopic(f"u{n}", 100, 3) for n in range(100))))
     leaving = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset, want_shutdown=True)
-    deciding, replaced = begin(cluster, leaving), []
+    deciding = begin(cluster, leaving)
+    replaced = []
     while deciding.reply is None:
         before = cluster.image.topics
         cluster.controller.commit(deciding.step(cluster.image))

@@ -38,15 +38,18 @@ from metadata.replay import replay
 from tests.counted_calls import calls_of
 from tests.metadata.conftest import unchecked_cluster
 
-FEW, MANY = 1500, 15_000
+FEW = 1500
+MANY = 15_000
 OTHER_BROKERS = (11, 12, 13)
 URL = "file:///bucket"
-TOPIC, BROKER = ConfigResourceType.TOPIC, ConfigResourceType.BROKER
+TOPIC = ConfigResourceType.TOPIC
+BROKER = ConfigResourceType.BROKER
 
 
 def others(count):
     """Records that the story never touches. Their replicas are on other brokers."""
-    chance, added = random.Random(1), []
+    chance = random.Random(1)
+    added = []
     for name in (f"other.{number}" for number in range(count)):
         topic_id = UUID(int=chance.getrandbits(128))
         replicas = tuple(chance.sample(OTHER_BROKERS, 3))
@@ -174,7 +177,8 @@ def mirrors_story(cluster):
     yield mirror_commands.TruncateMirrorTopic("m", copied, {0: 0})
     yield mirror_commands.NoteCopiedAccess("m", (b"acl",))
     yield mirror_commands.StopMirrorTopics("m")
-    topic_id, epoch = cluster.image.topics.get("copied").topic_id, cluster.partition("copied").leader_epoch
+    topic_id = cluster.image.topics.get("copied").topic_id
+    epoch = cluster.partition("copied").leader_epoch
     yield mirror_commands.ReportMirrorPartitions(
         "m", (mirror_commands.PartitionReport(topic_id, 0, epoch, 0),)
     )
@@ -222,7 +226,8 @@ def costs(size):
     cluster.inherit(
         records.AutopilotRecord(tuple(records.DrainedBroker(each, False) for each in OTHER_BROKERS))
     )
-    log, found = cluster.controller.log, []
+    log = cluster.controller.log
+    found = []
     log.clear()  # a longer list would allocate more when it grows
 
     def replayed(image, batch):
@@ -231,7 +236,8 @@ def costs(size):
             image = replay(image, [record], image.next_offset)
 
     for command in (command for story in STORIES for command in story(cluster)):
-        image, known = cluster.image, len(log)
+        image = cluster.image
+        known = len(log)
         ask = cluster.refused if isinstance(command, REFUSED) else cluster.ask
         found.append((type(command), work_of(lambda: ask(command))))  # noqa: B023 - called at once
         replayed(image, log[known:])

@@ -16,7 +16,8 @@ from metadata.replay import replay
 from metadata.roster import Roster, RosterEntry
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
-OLD, NEW = UUID(int=1), UUID(int=2)
+OLD = UUID(int=1)
+NEW = UUID(int=2)
 ONE, TWO, THREE = (RosterEntry(node_id, OLD, "host", node_id) for node_id in (1, 2, 3))
 SILENT = replace(THREE, silent_for=60.0, is_caught_up=False)
 EMPTIED = replace(THREE, directory_id=NEW)
@@ -27,7 +28,8 @@ def marked(mark: ControllerMark) -> dict[int, ControllerMarkRecord]:
 
 
 def test_a_voter_with_another_directory_gets_its_seat_back_in_four_steps() -> None:
-    marks, returning = marked(ControllerMark.RETURNING), replace(EMPTIED, is_returning=True)
+    marks = marked(ControllerMark.RETURNING)
+    returning = replace(EMPTIED, is_returning=True)
     assert list(due_repairs(Roster(1, (ONE, TWO, SILENT), (EMPTIED,)), {})) == [marks[3]]
     assert list(due_repairs(Roster(1, (ONE, TWO, SILENT), (returning,)), marks)) == [RemoveLostVoter(SILENT)]
     assert list(due_repairs(Roster(1, (ONE, TWO), (returning,)), marks)) == [Promote(returning)]

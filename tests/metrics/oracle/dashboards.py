@@ -114,14 +114,16 @@ def _count(path: Path, kafka: Series, ours: Series, queried: set[str]) -> tuple[
     """The items of a file with data here, and on Kafka. Prints the others, and adds to `queried`."""
     text = path.read_text(encoding="utf-8")
     exported = {label for each in kafka.values() for labels in each for label, _ in labels}
-    here = there = 0
+    here = 0
+    there = 0
     for title, query in _items(json.loads(text) if path.suffix == ".json" else yaml.safe_load(text)):
         selectors = _SELECTOR.findall(query)
         found = [each for each in selectors if _finds(*each, kafka, exported)]
         if found and not any(name.startswith(("jvm_", "java_")) for name, _ in selectors):
             queried.update(name for name, _ in found)
             lacking = sorted({each[0] for each in found if not _finds(*each, ours, exported)})
-            here, there = here + (not lacking), there + 1
+            here = here + (not lacking)
+            there = there + 1
             if lacking:
                 print(f"    {title}: {', '.join(lacking)}")
     print(f"  {path.name}: {here} of {there}")
@@ -154,14 +156,16 @@ async def _compare(checkouts: Path, scratch: Path) -> bool:
         theirs = {name: await read_series(urls) for name, urls in kafka.urls.items()}
     ours = {family: await _scrape_ours(family, scratch / family) for family in ("strimzi", "confluent")}
     queried: dict[str, set[str]] = {name: set() for name in SOURCES}
-    here = there = 0
+    here = 0
+    there = 0
     for name, source in SOURCES.items():
         print(name)
         for file in source.files:
             counts = _count(
                 checkouts / file, theirs[name] | EXPORTER_SERIES, ours[source.family], queried[name]
             )
-            here, there = here + counts[0], there + counts[1]
+            here = here + counts[0]
+            there = there + counts[1]
     print(f"{here} of {there} panels and alerts have data: {here / there:.1%}")
     recordings.write(kafka.version, theirs, queried)
     return here >= WANTED_SHARE * there

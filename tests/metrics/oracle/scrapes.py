@@ -72,7 +72,9 @@ async def scraped_kafka(directory: Path, rules: Mapping[str, Path]) -> AsyncIter
     jars = await jars_of(4)
     exporter = await asyncio.to_thread(fetch, HERE / "jmx-exporter.xml", CACHE / "jmx-exporter" / "jars")
     brokers, voters = ({each: f"{HOST}:{reserve_port(HOST)}" for each in NODE_IDS} for _ in range(2))
-    cluster_id, urls, servers = apache_kafka.new_cluster_id(), defaultdict(list), []
+    cluster_id = apache_kafka.new_cluster_id()
+    urls = defaultdict(list)
+    servers = []
     for node_id in NODE_IDS:
         folder = directory / f"kafka-{node_id}"
         settings = SHARED_SETTINGS | {

@@ -59,7 +59,8 @@ def test_each_borrowed_name_is_kafkas() -> None:
 @pytest.mark.parametrize("family", ["strimzi", "confluent"])
 def test_the_labels_are_kafkas(family) -> None:
     """Kafka adds a topic's series at its first event, and also has a queue for each of its processors."""
-    optional, recorded = {"topic", "processor"}, recorded_names()
+    optional = {"topic", "processor"}
+    recorded = recorded_names()
     for ours in (metric.spelling(family) for metric in OF_JMX):
         theirs = [it.labels for it in recorded if it.name == ours.name and FAMILIES[it.source] == family]
         assert not theirs or any(each ^ set(ours.labels) <= optional for each in theirs), ours.name

@@ -158,7 +158,8 @@ async def test_a_static_member_comes_back_to_its_partitions(cluster: ClusterClie
     async with member(cluster, topic, "static", instance_id="a") as first:
         second = member(cluster, topic, "static", instance_id="b")
         await until_assigned([first, second], 2)
-        before, generation = second.assignment, second.group_metadata.generation
+        before = second.assignment
+        generation = second.group_metadata.generation
         await second.close()
         second = member(cluster, topic, "static", instance_id="b")
         await until_assigned([first, second], 2)

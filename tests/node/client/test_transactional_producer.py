@@ -112,7 +112,8 @@ async def test_a_zombie_is_fenced(cluster: ClusterClient, make_topic: Any, level
 async def test_a_group_copies_exactly_once_over_aborts(
     cluster: ClusterClient, make_topic: Any, level: int
 ) -> None:
-    source, target = await make_topic(2), await make_topic()
+    source = await make_topic(2)
+    target = await make_topic()
     async with await started(cluster, "filled", level) as producer:
         producer.begin()
         for number in range(60):

@@ -14,7 +14,9 @@ from kafkawire.records import DecodedRecord, build_batch, check_crc, headers, re
 from tests.node.protocol.conftest import Wire
 from tests.waiting import eventually
 
-TOPIC, BROKER, _GROUP = 2, 4, 32
+TOPIC = 2
+BROKER = 4
+_GROUP = 32
 _numbers = itertools.count(1)
 
 
@@ -52,7 +54,8 @@ class Queue:
     def __init__(self, admin: Wire, brokers: Iterable[int] = (), **configs: str) -> None:
         self.admin = admin
         await_share_groups(admin)
-        self.topic, self.group = f"tasks-{(number := next(_numbers))}", f"workers:{number}"
+        self.topic = f"tasks-{(number := next(_numbers))}"
+        self.group = f"workers:{number}"
         if configs:
             configure(admin, self.group, **configs)
         create_topic(admin, self.topic, brokers)
@@ -84,7 +87,8 @@ class Member:
     """One share session. An acknowledgement is (first offset, last offset, type)."""
 
     def __init__(self, wire: Wire, queue: Queue) -> None:
-        self.wire, self.queue = wire, queue
+        self.wire = wire
+        self.queue = queue
         self.id = f"member-{next(_numbers)}"
         self.epoch = 0
         self._opening: int | None = None

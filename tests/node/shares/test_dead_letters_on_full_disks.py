@@ -48,7 +48,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Wire, Small
 def test_writes_resume_although_tasks_were_rejected(
     node: tuple[Wire, SmallDisk], rejected: int, keeps_tasks: bool
 ) -> None:
-    (wire, disk), dead_letter_topic = node, f"dlq.{rejected}.{keeps_tasks}"
+    (wire, disk) = node
+    dead_letter_topic = f"dlq.{rejected}.{keeps_tasks}"
     create_topic(wire, dead_letter_topic, errors_deadletterqueue_group_enable="true")
     keys = {
         "errors_deadletterqueue_topic_name": dead_letter_topic,

@@ -39,7 +39,8 @@ from tests.waiting import PATIENCE, eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("share requests")]
 
-FETCH, ACKNOWLEDGE = ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE
+FETCH = ApiKey.SHARE_FETCH
+ACKNOWLEDGE = ApiKey.SHARE_ACKNOWLEDGE
 MAX_SESSIONS = 60
 LONG = 120_000
 """A wait that no test sits out."""
@@ -114,7 +115,8 @@ def set_share_version(admin: Wire, level: int) -> None:
 
 def test_records_are_accepted_released_and_rejected(connect: Connect, queue: Queue) -> None:
     queue.send(b"a", b"b", b"c", b"d")
-    first, second = Member(connect(), queue), Member(connect(), queue)
+    first = Member(connect(), queue)
+    second = Member(connect(), queue)
     assert first.acquire() == [(0, 3, 1)]
     assert second.fetch(max_wait_ms=0) is None
     assert second.acknowledge((0, 0, ACCEPT)) is ErrorCode.INVALID_RECORD_STATE
@@ -222,7 +224,8 @@ def test_every_watch_learns_of_a_record_that_nobody_takes(connect: Connect, queu
 
 def test_an_acknowledgement_ends_the_wait_and_a_second_fetch_does_not(connect: Connect, queue: Queue) -> None:
     member = Member(connect(), queue)
-    first, second = waiting(member), waiting(member)
+    first = waiting(member)
+    second = waiting(member)
     queue.send(b"task")
     assert ranges_of(member.fetched(first)) == [(0, 0, 1)]
     third = member.send(ACKNOWLEDGE, [(0, 0, ACCEPT)])
@@ -318,7 +321,8 @@ def test_a_group_without_state_gets_an_error_that_clients_retry(connect: Connect
 def test_sessions_beyond_the_limit_are_refused_until_a_connection_closes(
     connect: Connect, queue: Queue
 ) -> None:
-    wire, late = connect(), Member(connect(), queue)
+    wire = connect()
+    late = Member(connect(), queue)
     codes = [Member(wire, queue).call(FETCH, max_wait_ms=0).error_code for _ in range(MAX_SESSIONS + 20)]
     assert set(codes) == {0, ErrorCode.SHARE_SESSION_LIMIT_REACHED}
     assert codes.count(0) <= MAX_SESSIONS
@@ -395,7 +399,8 @@ def test_an_error_is_cut_or_left_out_and_holds_back_no_dead_letter(connect: Conn
     member.acquire()
     assert member.reject(0, 2, "\u20ac" * 5000 + "\n" + "x" * 5000 + "end") is ErrorCode.NONE
     found = [dict(each.headers) for each in dead_letters_in(admin, "dlq.errors", 3)]
-    error, traceback = ("\u20ac" * 333).encode(), b"x" * 2997 + b"end"
+    error = ("\u20ac" * 333).encode()
+    traceback = b"x" * 2997 + b"end"
     assert [(each.get(ERROR_HEADER), each.get(TRACEBACK_HEADER)) for each in found] == [
         (error, traceback),
         (error, None),

@@ -21,7 +21,8 @@ EVERYTHING = "/schemas?deleted=true&subjectPrefix=:*:"
 GUID = UUID(int=42)
 PATIENTLY = f"--timeout {PATIENCE}"
 TO_THE_END = f"--execute --wait {PATIENCE:.0f}s {PATIENTLY}"
-ORDER, ITEM = record(item="Item"), record(name="Item")
+ORDER = record(item="Item")
+ITEM = record(name="Item")
 LOG = (
     schema("orders/%", 3, 20, ORDER, references=reference("Item", "item")),
     schema("item", 1, 10, ITEM, md5=b64encode(GUID.bytes).decode()),
@@ -89,7 +90,9 @@ def check_log_arrived(rest):
 
 async def test_an_import_from_a_topic_and_on_by_the_api(old, new):
     await write(old, *LOG)
-    ours, theirs, line = rest_of(new), rest_of(old), f"schemas import --source {old.bootstrap} {PATIENTLY}"
+    ours = rest_of(new)
+    theirs = rest_of(old)
+    line = f"schemas import --source {old.bootstrap} {PATIENTLY}"
     assert "would import 4 versions and 1 config" in (await new.kraft(line)).stdout
     assert ours.get(EVERYTHING) == []
     for words in ("imported 4 versions", "nothing is new"):
@@ -103,7 +106,8 @@ async def test_an_import_from_a_topic_and_on_by_the_api(old, new):
     taken = ours.register("own", '"long"')
     assert 5000 < taken < theirs.register("own", '"long"')
 
-    line, before = f"{line} --topic _schemas --execute", ours.get(EVERYTHING)
+    line = f"{line} --topic _schemas --execute"
+    before = ours.get(EVERYTHING)
     await write(old, schema("fine", 1, 40), schema("clash", 1, taken))
     (complaint,) = (await new.kraft(line, status=1)).stderr.splitlines()
     assert f"'clash' with id {taken}" in complaint
@@ -149,7 +153,9 @@ async def test_a_mirror_follows_the_topic_through_a_failover_and_a_conflict(old,
 
 async def test_a_mirror_follows_deletes_that_respell_a_schema_and_prune_deletes_nothing(old, new, tmp_path):
     """Karapace sorts the keys of a text that Confluent's registry wrote."""
-    ours, first, again = rest_of(new), '{"type":"object","title":"x"}', '{"title":"x","type":"object"}'
+    ours = rest_of(new)
+    first = '{"type":"object","title":"x"}'
+    again = '{"title":"x","type":"object"}'
     assert ours.register("own", '"long"') == 1
     await write(old, schema("own", 1, 1), tombstone("own", 1), schema("a", 1, 2, first, schemaType="JSON"))
     await new.kraft(f"mirrors create old x --source {old.bootstrap} --schemas --execute {PATIENTLY}")
@@ -207,7 +213,8 @@ async def test_a_mirror_names_an_unparsed_schema_and_follows_a_compacted_deletio
 
 
 async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):
-    theirs, ours = rest_of(old), rest_of(new)
+    theirs = rest_of(old)
+    ours = rest_of(new)
     creation = f"--source {old.bootstrap} --all --schemas --refresh 200ms --execute {PATIENTLY}"
     assert "The registry follows" in (await new.kraft(f"mirrors create old {creation}")).stdout
     assert (
@@ -217,7 +224,8 @@ async def test_a_standby_has_the_schemas_and_gives_them_back(old, new):
     await shows(ours, EVERYTHING, theirs.get(EVERYTHING))
 
     await new.kraft(f"mirrors pause old {PATIENTLY}")
-    lost, kept = theirs.register("a", record("lost")), theirs.register("kept", '"int"')
+    lost = theirs.register("a", record("lost"))
+    kept = theirs.register("kept", '"int"')
     assert ours.register("a", record("new")) == ours.call("POST", "/schemas/import", b"{}") == Refused(42205)
     await new.kraft(f"mirrors promote old --force {TO_THE_END}")
     assert ours.register("a", record("new")) > max(lost, kept)

@@ -69,7 +69,8 @@ def follow(finding: Finding, old: object, field: dict) -> None:
     """Change a field of the new version as a remedy says. A name in a remedy stands for its old type."""
     argument = re.search(r'[\[{"].*[\]}"]|\d+|$', finding.remedy)[0]
     value = json.loads(argument or "null")
-    kind, inner = field["type"], finding.field.removeprefix("Order.x").lstrip(".")
+    kind = field["type"]
+    inner = finding.field.removeprefix("Order.x").lstrip(".")
     defined = old if isinstance(old, dict) and old.get("name") == value else value
     match finding.remedy.replace(f" {argument}", " _") if argument else finding.remedy:
         case "Keep the type _.":
@@ -113,7 +114,8 @@ def test_following_the_remedies_passes(direction: Direction) -> None:
     ]
     seen = set()
     for old, new in product(types, repeat=2):
-        before, after = record(x=old), record(x=deepcopy(new))
+        before = record(x=old)
+        after = record(x=deepcopy(new))
         for finding in judged(before, after, direction).refusals:
             follow(finding, old, after["fields"][0])
             seen.add(finding.rule)

@@ -100,7 +100,8 @@ def test_a_reader_may_loosen_but_not_tighten(rule: str) -> None:
 
 def follow(finding: Finding, old: dict, new: dict) -> None:
     """Change the new version as the first choice of a remedy says."""
-    remedy, name = finding.remedy.partition(", or ")[0].rstrip("."), finding.field.removeprefix("Order.x.")
+    remedy = finding.remedy.partition(", or ")[0].rstrip(".")
+    name = finding.field.removeprefix("Order.x.")
     arguments = re.compile(r'\[.*?\]|".*?"|[\d.]+|true')
     union = "oneOf" if "oneOf" in old | new else "anyOf"
     match arguments.sub("_", remedy), list(map(json.loads, arguments.findall(remedy))):
@@ -222,7 +223,8 @@ def test_generated_schemas_evolve_as_their_types_do(generator: str) -> None:
         (tuple[int, int], list[int]),
     ]
     for narrow, wide in widenings:
-        old, new = order(("x", narrow)), order(("x", wide))
+        old = order(("x", narrow))
+        new = order(("x", wide))
         assert judged(old, new) == Verdict(), wide
         assert judged(new, old).refusals[0].field.startswith("Order.lines[].x")
     old = order(("x", int))
@@ -238,7 +240,8 @@ def test_a_union_of_events_gains_events_and_keeps_each_apart(is_tagged: bool) ->
         make = partial(msgspec.defstruct, tag=True) if is_tagged else make_dataclass
         return derived_schema(Union[*(make(name, [("x", kind)]) for name, kind in types.items())])
 
-    old, new = events(Paid=int, Sent=str), events(Lost=int, Sent=str, Paid=float)
+    old = events(Paid=int, Sent=str)
+    new = events(Lost=int, Sent=str, Paid=float)
     assert judged(old, new) == Verdict()
     assert [refusal.remedy for refusal in judged(new, old).refusals] == [
         'Keep a branch for "Lost".',

@@ -10,8 +10,10 @@ from kraft.schemas.schema import Direction, Verdict
 from tests.sdk.schemas.samples import compiled
 
 BACKWARD, FORWARD = Direction
-A, B = "int32 a = 1;", "int32 b = 2;"
-ONE, BOTH = f"oneof x {{ {A} }}", f"oneof x {{ {A} {B} }}"
+A = "int32 a = 1;"
+B = "int32 b = 2;"
+ONE = f"oneof x {{ {A} }}"
+BOTH = f"oneof x {{ {A} {B} }}"
 
 
 def verdict(old: str, new: str, direction: Direction = BACKWARD) -> Verdict:
@@ -154,7 +156,8 @@ def test_packages_and_references_count():
         imported = f"package q; message N {{ optional N next = 1; optional {kind} a = 2; }}"
         return ProtobufSchema('import "n"; message M { optional q.N n = 1; }', {"n": imported})
 
-    old, referring = ProtobufSchema("message M {}", {}), using("bool")
+    old = ProtobufSchema("message M {}", {})
+    referring = using("bool")
     (moved,) = ProtobufSchema("package p; message M {}", {}).check(old, BACKWARD).refusals
     assert (moved.rule, moved.remedy) == ("PACKAGE_CHANGED", "Remove the package declaration.")
     (added,) = ProtobufSchema("message M {} message N {}", {}).check(old, FORWARD).refusals

@@ -68,9 +68,11 @@ def plain(value) -> list:
 
 def outcome(written: Fields, read: Fields, syntax: str) -> tuple[Verdict, bool]:
     """The verdict, and whether the shared fields keep their values in each combination of extremes."""
-    old, new = file_of(written, syntax), file_of(read, syntax)
+    old = file_of(written, syntax)
+    new = file_of(read, syntax)
     verdict = compare(Types([new]), Types([old]), Direction.BACKWARD)
-    writer, reader = class_of(old), class_of(new)
+    writer = class_of(old)
+    reader = class_of(new)
     choices = [
         (None, *([EXTREMES[kind]] if at == "repeated" else EXTREMES[kind])) for kind, at in written.values()
     ]

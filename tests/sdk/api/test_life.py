@@ -67,7 +67,9 @@ async def test_a_wrong_address(listens: bool) -> None:
         if listens:
             port.listen()
         address = f"127.0.0.1:{port.getsockname()[1]}"
-        tasks, threads, files = asyncio.all_tasks(), threading.enumerate(), len(os.listdir("/proc/self/fd"))
+        tasks = asyncio.all_tasks()
+        threads = threading.enumerate()
+        files = len(os.listdir("/proc/self/fd"))
         with pytest.raises(kraft.UnreachableError, match=f"{address}.*Check the address"):
             await kraft.connect(address, socket_connection_setup_timeout_ms=20)
         with pytest.raises(kraft.UnreachableError):

@@ -55,7 +55,8 @@ def test_twins_have_the_same_names_and_signatures(name: str) -> None:
         functions = members(value) if inspect.isclass(value) else {name: value}
         return {each: blocking_signatures(each, function) for each, function in functions.items()}
 
-    original, twin = getattr(kraft, name), getattr(kraft.sync, name)
+    original = getattr(kraft, name)
+    twin = getattr(kraft.sync, name)
     assert described(twin) == described(original)
     for awaited, blocking in PROTOCOLS.items():
         is_mapping = blocking == "__iter__" and inspect.isclass(original) and issubclass(original, Mapping)

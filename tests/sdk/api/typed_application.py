@@ -28,7 +28,8 @@ async def asynchronous(order: Order) -> None:
     assert_type(await kraft.connect({"bootstrap.servers": "localhost:9092"}), kraft.Client)
     kraft.connect("localhost:9092", linger=1)  # type: ignore[call-arg]
     async with kraft.connect("localhost:9092", linger_ms=1, compression_type="zstd") as k:
-        orders, totals = k.topic("orders", value=Order, key=str), k.topic("totals", value=int)
+        orders = k.topic("orders", value=Order, key=str)
+        totals = k.topic("totals", value=int)
         assert_type(k.topic("t"), kraft.Topic[kraft.PlainKey, bytes])
         assert_type(k.topic("t", value=list[Order], key=int), kraft.Topic[int, list[Order]])
         assert_type(k.topic("t", value=kraft.optional(Order), key=str), kraft.Topic[str, Order | None])
@@ -66,7 +67,8 @@ async def asynchronous(order: Order) -> None:
 
 def synchronous(order: Order) -> None:
     with kraft.testing.Cluster(brokers=1) as cluster, kraft.sync.connect(cluster.bootstrap_servers) as k:
-        orders, totals = k.topic("orders", value=Order, key=str), k.topic("totals", value=int)
+        orders = k.topic("orders", value=Order, key=str)
+        totals = k.topic("totals", value=int)
         assert_type(orders.send(order), kraft.RecordMetadata)
         assert_type(cluster.values(orders), list[Order])
         orders.send_many([1])  # type: ignore[list-item]

@@ -27,7 +27,8 @@ ROOT = Path(__file__).resolve().parents[3]
 class Site:
     def __init__(self, bootstrap: str, folder: Path, login: str = "", **options: Any) -> None:
         self.namespace = f"n{uuid.uuid4().hex[:10]}"
-        self.bootstrap, self.folder = bootstrap, folder
+        self.bootstrap = bootstrap
+        self.folder = folder
         self.url = ";".join(f"kraft://{login}{each}/{self.namespace}" for each in bootstrap.split(","))
         self.settings = {
             "broker_url": self.url,

@@ -29,7 +29,8 @@ def tour(site: Site) -> None:
     site.send("note", "purged", priority=3)
     site.send("note", "purged", countdown=3600)
     assert site.app.control.purge() == 2
-    patient, revoked = site.send("note", "patient", priority=9), site.send("note", "no", countdown=3600)
+    patient = site.send("note", "patient", priority=9)
+    revoked = site.send("note", "no", countdown=3600)
     revoked.revoke()
     worker = site.worker("-Pthreads", "-c2", "-E")
     assert patient.get(PATIENCE)

@@ -53,7 +53,8 @@ def test_the_next_worker_fails_the_chord_of_a_task_that_kills_workers(
     kraft_bootstrap: str, tmp_path: Path
 ) -> None:
     with Site(kraft_bootstrap, tmp_path, attempts=2) as site:
-        site.app.conf.result_backend = site.settings["result_backend"] = f"file://{tmp_path}"
+        site.app.conf.result_backend = f"file://{tmp_path}"
+        site.settings["result_backend"] = site.app.conf.result_backend
         header = [site.app.signature("crash", [True]), site.app.signature("note", ["sibling"])]
         result = chord(header, site.app.signature("note", ["callback"], immutable=True), app=site.app).delay()
 

@@ -29,7 +29,8 @@ async def check(kraft_bootstrap: str, caplog) -> AsyncIterator[Callable[[str, Pr
 
     def run(words: str, program: Program, refuse: Refuse) -> bool:
         caplog.clear()
-        url, options = f"kraft://{gateway.address}/n{uuid.uuid4().hex}", {"client_id": uuid.uuid4().hex}
+        url = f"kraft://{gateway.address}/n{uuid.uuid4().hex}"
+        options = {"client_id": uuid.uuid4().hex}
         with Connection(url, transport_options=options) as connection:
             program(connection, refuse)
             gateway.edits.clear()
@@ -49,7 +50,8 @@ async def test_the_use_of_an_expiring_queue(check) -> None:
     def keep(connection, refuse: Refuse) -> None:
         Queue("jobs", expires=10)(connection.default_channel).declare()
         client = connection.connection.shared
-        expiry, later = client.expiries["jobs"], client.runtime.clock_ms() + 1000
+        expiry = client.expiries["jobs"]
+        later = client.runtime.clock_ms() + 1000
         client.runtime.clock_ms = lambda: later
         refuse(ApiKey.PRODUCE, ErrorCode.INVALID_RECORD)
         client.call(expiry.keep, iter([True, False]).__next__)

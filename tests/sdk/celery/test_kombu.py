@@ -120,7 +120,8 @@ def test_an_eta_is_read_as_a_worker_reads_it(eta: object, due_ms: int) -> None:
 
 
 def test_an_absent_cluster_is_an_operational_error() -> None:
-    url, options = f"kraft://127.0.0.1:{reserve_port()}", {"request_timeout_ms": 100}
+    url = f"kraft://127.0.0.1:{reserve_port()}"
+    options = {"request_timeout_ms": 100}
     with Connection(url, transport_options=options) as connection, pytest.raises(OperationalError):
         connection.ensure_connection(max_retries=0)
 
@@ -178,7 +179,8 @@ def test_stops_never_use_up_the_attempts_of_a_task(connection: Connection) -> No
 
 @pytest.mark.cluster
 def test_a_private_queue_gets_only_later_messages_of_its_keys(connection: Connection) -> None:
-    exchange, producer = Exchange("news", "topic"), connection.Producer()
+    exchange = Exchange("news", "topic")
+    producer = connection.Producer()
     producer.publish("earlier", "sport.a", exchange=exchange, declare=[exchange])
     queue = Queue("mine", exchange, "sport.#", auto_delete=True)(connection.default_channel)
     queue.declare()
@@ -189,8 +191,11 @@ def test_a_private_queue_gets_only_later_messages_of_its_keys(connection: Connec
 
 def _wipe(connection: Connection, bootstrap: str) -> None:
     """Delete the group's start and the topics, as a new cluster at the same address would."""
-    client, resource = connection.transport.shared, IncrementalAlterConfigsRequest.AlterConfigsResource
-    cluster, group, delete = client.runtime.cluster, 32, 1
+    client = connection.transport.shared
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    cluster = client.runtime.cluster
+    group = 32
+    delete = 1
     start = resource.AlterableConfig("share.auto.offset.reset", delete, None)
     request = IncrementalAlterConfigsRequest([resource(group, "wiped", [start])])
     client.call(cluster.call_any, ApiKey.INCREMENTAL_ALTER_CONFIGS, request, PATIENCE)
@@ -210,7 +215,8 @@ def _wipe(connection: Connection, bootstrap: str) -> None:
 @pytest.mark.cluster
 @pytest.mark.kafka(brokers=1)
 def test_a_consumer_outlasts_the_loss_of_its_topics_and_settings(kafka: Cluster) -> None:
-    url, options = f"kraft://{kafka.bootstrap_servers}/wiped", {"client_id": "sender"}
+    url = f"kraft://{kafka.bootstrap_servers}/wiped"
+    options = {"client_id": "sender"}
     with Connection(url) as connection, connection.SimpleQueue("jobs") as queue:
         with pytest.raises(queue.Empty):
             queue.get(timeout=0.01)

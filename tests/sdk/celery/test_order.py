@@ -62,7 +62,8 @@ def test_tasks_of_0_5_run_and_wait_for_their_eta_in_the_delay_topic(site: Site) 
     topic = f"{site.namespace}.celery"
     soon = datetime.now(UTC).replace(tzinfo=None) + timedelta(seconds=5)
     with kraft.sync.connect(site.bootstrap) as k:
-        queue, delayed = k.topic(topic), k.topic(delay_topic(topic), key=bytes, value=kraft.optional(bytes))
+        queue = k.topic(topic)
+        delayed = k.topic(delay_topic(topic), key=bytes, value=kraft.optional(bytes))
         queue.create()
         delayed.create(partitions=1, config={"cleanup.policy": "compact"})
         for each in STORED_BY_0_5["queue"]:

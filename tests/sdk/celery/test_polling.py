@@ -13,15 +13,18 @@ pytestmark = pytest.mark.cluster
 
 
 def test_each_call_takes_one_message_or_finds_none(kraft_bootstrap: str) -> None:
-    url, options = f"kraft://{kraft_bootstrap}/n{uuid.uuid4().hex}", {"backoff": 0}
+    url = f"kraft://{kraft_bootstrap}/n{uuid.uuid4().hex}"
+    options = {"backoff": 0}
     with Connection(url, transport_options=options) as one, one.clone() as other:
-        queue, rival = one.SimpleQueue("jobs"), other.SimpleQueue("jobs")
+        queue = one.SimpleQueue("jobs")
+        rival = other.SimpleQueue("jobs")
         for _ in range(2):
             with pytest.raises(queue.Empty):
                 queue.get_nowait()
             for body, priority in (("last", 9), ("first", 0), ("second", 0)):
                 queue.put(body, priority=priority)
-            first, second = queue.get_nowait(), rival.get_nowait()
+            first = queue.get_nowait()
+            second = rival.get_nowait()
             assert (first.payload, second.payload) == ("first", "second")
             second.ack()
             first.requeue()

@@ -44,7 +44,9 @@ class Namespace:
     """Each application and each connection has a client of its own, as if it were another process."""
 
     def __init__(self, bootstrap: str, name: str, stack: ExitStack) -> None:
-        self.name, self._url, self._stack = name, f"kraft://{bootstrap}/{name}", stack
+        self.name = name
+        self._url = f"kraft://{bootstrap}/{name}"
+        self._stack = stack
         self.k = stack.enter_context(kraft.sync.connect(bootstrap))
 
     def connect(self, **options: object) -> Any:
@@ -102,7 +104,8 @@ def messages_of(caplog: pytest.LogCaptureFixture, text: str) -> list[str]:
 
 
 def test_each_spelling_of_an_eta_waits_until_it_is_revoked(space: Namespace) -> None:
-    app, old = space.app(timezone="Asia/Tokyo"), space.app(task_protocol=1)
+    app = space.app(timezone="Asia/Tokyo")
+    old = space.app(task_protocol=1)
     soon = datetime.now(UTC) + timedelta(hours=1)
     app.send_task("t", task_id="naive", eta=soon.replace(tzinfo=None))
     app.send_task("t", task_id="text", eta=soon.isoformat())
@@ -173,7 +176,8 @@ def test_a_task_queue_is_shared_even_with_auto_delete(space: Namespace) -> None:
 
 @pytest.mark.parametrize("reply_queue", ["replies", "", f"reply-{uuid.UUID(int=1, version=4)}"])
 def test_requests_and_replies_reach_their_queues(space: Namespace, reply_queue: str) -> None:
-    client, server = space.connect(), space.connect()
+    client = space.connect()
+    server = space.connect()
     replies = Queue(reply_queue, exclusive=True)(client.default_channel)
     replies.declare()
     client.Producer().publish("request", "requests", reply_to=replies.name, correlation_id="1")
@@ -187,7 +191,8 @@ def test_requests_and_replies_reach_their_queues(space: Namespace, reply_queue: 
 
 
 def test_a_reply_reaches_a_bound_private_queue_and_a_durable_queue(space: Namespace) -> None:
-    client, producer = space.connect(), space.connect().Producer()
+    client = space.connect()
+    producer = space.connect().Producer()
     bound = Queue("bound", Exchange("e"), "key", auto_delete=True)(client.default_channel)
     durable = Queue(str(uuid.uuid4()))(client.default_channel)
     for each in (bound, durable):
@@ -199,7 +204,8 @@ def test_a_reply_reaches_a_bound_private_queue_and_a_durable_queue(space: Namesp
 def test_a_reply_for_a_queue_that_nobody_knows_warns_and_waits_for_the_requester(
     space: Namespace, caplog: pytest.LogCaptureFixture
 ) -> None:
-    client, producer = space.connect(), space.connect().Producer()
+    client = space.connect()
+    producer = space.connect().Producer()
     early, late = (Queue(str(uuid.uuid4()), exclusive=True)(client.default_channel) for _ in range(2))
     early.declare()
     for warnings, queue in enumerate((early, late)):
@@ -215,7 +221,8 @@ def test_a_reply_for_a_queue_that_nobody_knows_warns_and_waits_for_the_requester
 
 
 def test_a_bound_private_queue_keeps_its_messages_between_two_consumers(space: Namespace) -> None:
-    connection, queue = space.connect(), Queue("mine", Exchange("e"), "key", auto_delete=True)
+    connection = space.connect()
+    queue = Queue("mine", Exchange("e"), "key", auto_delete=True)
     with connection.Consumer([queue]):
         pass
     space.connect().Producer().publish("between", "key", exchange="e")
@@ -261,7 +268,8 @@ def test_a_mandatory_message_that_only_private_queues_may_want_warns(
 
 
 def test_no_message_misses_all_queues_in_silence(space: Namespace, caplog: pytest.LogCaptureFixture) -> None:
-    app, producer = space.app(), space.connect().Producer()
+    app = space.app()
+    producer = space.connect().Producer()
     with pytest.raises(kraft.UsageError, match="No queue is bound"):
         app.send_task("t", exchange="media", routing_key="video")
     with pytest.raises(kraft.UsageError, match="No queue is bound"):
@@ -308,7 +316,8 @@ def test_only_empty_direct_queues_of_former_workers_are_deleted(
     space: Namespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     connection = space.connect()
-    client, producer = connection.connect().shared, connection.Producer()
+    client = connection.connect().shared
+    producer = connection.Producer()
     eta = (datetime.now(UTC) + timedelta(days=1)).isoformat()
     for each in ("empty", "waiting", "delayed"):
         queue = Queue(f"{each}.dq2", Exchange("C.dq2"), each)
@@ -337,11 +346,13 @@ def test_only_empty_direct_queues_of_former_workers_are_deleted(
 def test_a_task_outlasts_the_deletion_of_its_direct_queue(
     space: Namespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    client, producer = space.connect().connect().shared, space.connect().Producer()
+    client = space.connect().connect().shared
+    producer = space.connect().Producer()
     client.call(client.topics.of_queue, "gone.dq2")
     bindings = space.k.topic(client.call(client.topics.of_bindings), key=bytes)
     bindings.send(b"bound", key=b'["C.dq2","direct","gone","gone.dq2"]', timestamp=1)
-    delete, sends = Admin.delete_topic, []
+    delete = Admin.delete_topic
+    sends = []
 
     async def delete_during_a_send(admin: Admin, name: str) -> None:
         sends.append(pool.submit(producer.publish, "m", "gone.dq2", headers={"task": "t"}))
@@ -435,7 +446,8 @@ def test_only_a_foreign_record_for_a_private_queue_is_skipped(
 
 
 def test_one_option_raises_the_limit_of_existing_topics(space: Namespace) -> None:
-    name, large = space.name, os.urandom(2_000_000)
+    name = space.name
+    large = os.urandom(2_000_000)
     later = {"task": "t", "eta": (datetime.now(UTC) + timedelta(days=1)).isoformat()}
     earlier = space.connect()
     earlier.Producer().publish(b"small", "jobs", headers=later, priority=3)
@@ -468,7 +480,8 @@ def test_a_private_queue_takes_large_messages(space: Namespace, is_old: bool) ->
 
 
 def test_counts_and_purges_cover_all_priorities(space: Namespace) -> None:
-    app, channel = space.app(), space.connect().default_channel
+    app = space.app()
+    channel = space.connect().default_channel
     for priority in (None, 2, 3, 5, 9):
         app.send_task("t", priority=priority)
     app.send_task("t", priority=9, countdown=WEEK)
@@ -507,10 +520,12 @@ def test_a_worker_that_reads_no_priority_topic_gets_each_task(
 ) -> None:
     monkeypatch.setattr(audience, "_DISCOVERY", 10 * PATIENCE)
     monkeypatch.setattr(audience, "_TIMEOUT", PATIENCE)
-    client, taken = space.connect().connect().shared, []
+    client = space.connect().connect().shared
+    taken = []
 
     async def join() -> ShareMember:
-        topic, options = await client.topics.of_queue("celery"), ShareOptions(space.name)
+        topic = await client.topics.of_queue("celery")
+        options = ShareOptions(space.name)
         await configure_group(client.runtime, topic, space.name, {}, 1)
         member = ShareMember(client.runtime.cluster, options, taken.extend, *[lambda *_: None] * 2)
         member.subscribe([topic])
@@ -518,7 +533,8 @@ def test_a_worker_that_reads_no_priority_topic_gets_each_task(
         await member.start()
         return member
 
-    member, app = client.call(join), space.app()
+    member = client.call(join)
+    app = space.app()
     try:
         for priority in (3, 9):
             app.send_task("t", priority=priority, timeout=PATIENCE, retry=False)
@@ -571,7 +587,8 @@ def finishing(space: Namespace) -> Callable[[Any], None]:
 
 
 def test_results_outlast_their_connections(space: Namespace) -> None:
-    app, finish = space.app(result_backend="rpc://", broker_pool_limit=None), finishing(space)
+    app = space.app(result_backend="rpc://", broker_pool_limit=None)
+    finish = finishing(space)
     polled, awaited, interrupted = (app.send_task("t") for _ in range(3))
     finish(polled)
     eventually(polled.ready)
@@ -587,7 +604,8 @@ def test_results_outlast_their_connections(space: Namespace) -> None:
 def test_a_result_waits_for_the_declaration_of_its_queue(
     space: Namespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    app, finish = space.app(result_backend="rpc://"), finishing(space)
+    app = space.app(result_backend="rpc://")
+    finish = finishing(space)
     with monkeypatch.context() as in_pool:
         in_pool.setattr(_state, "_task_join_will_block", True)
         result = app.send_task("t")
@@ -599,7 +617,8 @@ def test_a_result_outlasts_the_limit_of_unused_queues(
     space: Namespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(mailboxes, "MOST_UNUSED", 1)
-    app, finish = space.app(result_backend="rpc://"), finishing(space)
+    app = space.app(result_backend="rpc://")
+    finish = finishing(space)
     result = app.send_task("t")
     with app.connection() as connection:
         Queue(str(uuid.uuid5(uuid.NAMESPACE_OID, "other")), auto_delete=True)(connection).declare()

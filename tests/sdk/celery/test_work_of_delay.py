@@ -26,7 +26,9 @@ def nothing() -> None:
 
 
 def test_a_call_keeps_its_budget(space: Namespace, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
-    app, called, works = space.app(), [], []
+    app = space.app()
+    called = []
+    works = []
     task = app.task(name="nothing", ignore_result=True, shared=False)(nothing)
     task.delay()
     monkeypatch.setattr(threads, "POLL_INTERVAL", PATIENCE)

@@ -45,7 +45,8 @@ def test_countdowns_and_retries_block_no_queue_and_use_no_attempts(site: Site, p
     for _ in range(2):
         site.send("note", "next year", countdown=365 * 86_400)
     due = time.time() + 2
-    soon, many = site.send("note", "soon", countdown=2), site.send("stumble", 7)
+    soon = site.send("note", "soon", countdown=2)
+    many = site.send("stumble", 7)
     worker = site.worker(f"--pool={pool}", "-c2", "--prefetch-multiplier=1")
     assert many.get(PATIENCE) == 7
     assert soon.get(PATIENCE) >= due

@@ -128,7 +128,8 @@ class Gateway:
 
     def _rewrite(self, response: Any) -> None:
         for each in getattr(response, "brokers", ()) or getattr(response, "coordinators", ()):
-            each.host, each.port = HOST, self.port
+            each.host = HOST
+            each.port = self.port
         for each in getattr(response, "api_keys", ()):
             each.max_version = min(each.max_version, self.newest.get(each.api_key, each.max_version))
 

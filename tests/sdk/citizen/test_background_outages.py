@@ -29,7 +29,8 @@ class Outage:
     def __init__(self, client: kraft.Client, seconds: float) -> None:
         self.begins_at: Callable[[ApiKey], bool] = lambda _: False
         self.request: ApiKey | None = None
-        self._seconds, self._ends_at = seconds, 0.0
+        self._seconds = seconds
+        self._ends_at = 0.0
         self._transports: list[asyncio.Transport] = []
         client.runtime.cluster._dial = self._dial
 
@@ -44,7 +45,8 @@ class Outage:
     def _passes(self, key: ApiKey) -> bool:
         if self.request is not None or not self.begins_at(key):
             return True
-        self.request, self._ends_at = key, asyncio.get_running_loop().time() + self._seconds
+        self.request = key
+        self._ends_at = asyncio.get_running_loop().time() + self._seconds
         for each in self._transports:
             each.abort()
         return False
@@ -54,7 +56,8 @@ class WatchedLine:
     """A transport that sends only the requests that `passes` accepts."""
 
     def __init__(self, transport: asyncio.Transport, passes: Callable[[ApiKey], bool]) -> None:
-        self._transport, self._passes = transport, passes
+        self._transport = transport
+        self._passes = passes
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._transport, name)
@@ -89,7 +92,8 @@ HANDLERS = {
 @healthy
 async def test_an_outage_at_any_request(sim: Simulation, kind: str, lazy: bool) -> None:
     async def survived(number: int) -> ApiKey | None:
-        seen, count = [], itertools.count()
+        seen = []
+        count = itertools.count()
         await healthy_client.topic(f"t{number}", value=int).send(number)
         k = kraft.connect("localhost:9092", lazy=lazy)
         outage = Outage(k, 1)
@@ -118,7 +122,8 @@ async def test_an_outage_that_outlasts_the_timeouts_of_requests(sim: Simulation,
     async with kraft.connect("localhost:9092") as k:
         await k.topic("orders", value=kraft.SchemaRegistry().avro(Order)).send(Order(1))
     k = kraft.connect("localhost:9092", request_timeout_ms=1000, default_api_timeout_ms=1000)
-    outage, seen = Outage(k, 8), []
+    outage = Outage(k, 8)
+    seen = []
     outage.begins_at = lambda each: each is key
     async with k:
         orders = k.topic("orders", value=kraft.SchemaRegistry().avro(Order))

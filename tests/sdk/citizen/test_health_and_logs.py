@@ -62,7 +62,8 @@ async def test_a_failing_partition_is_a_warning(gateway: Gateway, k, numbers, lo
     monkeypatch.setattr(events, "_CURRENT", PATIENCE)
     gateway.fail(ApiKey.PRODUCE, ErrorCode.NOT_ENOUGH_REPLICAS, times=8)
     await numbers.send(3)
-    health, line = await k.health(PATIENCE), f"Produce for {numbers.name}-0: NOT_ENOUGH_REPLICAS"
+    health = await k.health(PATIENCE)
+    line = f"Produce for {numbers.name}-0: NOT_ENOUGH_REPLICAS"
     assert health.ready
     assert line in health.warnings
     assert len([each for each in logged("retries") if line in each]) == 2  # at INFO, then as a warning

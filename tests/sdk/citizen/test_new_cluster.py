@@ -86,7 +86,8 @@ async def test_another_clients_producer_id_collides_with_no_id_of_the_new_cluste
     old = connect()
     await asyncio.to_thread(produce, old, "warm", b"before")
     await address.replace()
-    new, sent = connect(), []
+    new = connect()
+    sent = []
     for number in range(3):
         for name, producer in (("old", old), ("new", new)):
             sent.append(f"{name}-{number}".encode())
@@ -97,7 +98,8 @@ async def test_another_clients_producer_id_collides_with_no_id_of_the_new_cluste
 
 async def test_the_sdk_says_so_and_sends_its_buffered_records_to_the_new_cluster(address, caplog):
     async with kraft.connect(address.bootstrap) as k:
-        orders, wide = k.topic("orders", value=str), k.topic("wide", value=str)
+        orders = k.topic("orders", value=str)
+        wide = k.topic("wide", value=str)
         await wide.create(partitions=50)
         await orders.send("before")
         await wide.send("before", partition=49)
@@ -188,7 +190,8 @@ async def test_a_registry_with_a_url_gives_a_new_client_no_id_of_the_former_clus
 
 
 async def test_a_lazy_client_notices_a_cluster_that_came_while_it_was_closed(address):
-    registry, k = kraft.SchemaRegistry(), kraft.connect(address.bootstrap, lazy=True)
+    registry = kraft.SchemaRegistry()
+    k = kraft.connect(address.bootstrap, lazy=True)
     orders = k.topic("orders", value=registry.avro(Order))
     await orders.send(Order("tea"))
     await k.close()

@@ -124,7 +124,9 @@ async def test_a_request_to_bootstrap_again_is_followed(gateway: Gateway, k, num
 
     def refuse_old_connections(response) -> None:
         if gateway.dials == dials:
-            response.error_code, response.brokers, response.topics = ErrorCode.REBOOTSTRAP_REQUIRED, [], []
+            response.error_code = ErrorCode.REBOOTSTRAP_REQUIRED
+            response.brokers = []
+            response.topics = []
 
     gateway.edits[ApiKey.METADATA] = refuse_old_connections
     assert numbers.name in await k.topics()
@@ -133,7 +135,8 @@ async def test_a_request_to_bootstrap_again_is_followed(gateway: Gateway, k, num
 
 async def test_metadata_without_brokers_are_no_empty_cluster(gateway: Gateway, k, numbers) -> None:
     def empty(response) -> None:
-        response.brokers, response.topics = [], []
+        response.brokers = []
+        response.topics = []
 
     gateway.edits[ApiKey.METADATA] = empty
     with pytest.raises(kraft.UnreachableError, match="lists no broker"):
@@ -209,7 +212,8 @@ async def test_reconnects_follow_their_setting(gateway: Gateway, name: str) -> N
         await topic.create(partitions=8)
         await topic.send(0)
         gateway.go_down()
-        dials, began = gateway.dials, now()
+        dials = gateway.dials
+        began = now()
         sending = asyncio.gather(*(topic.send(1, partition=each) for each in range(8)))
         await until(lambda: gateway.dials >= dials + 3)
         assert gateway.dials - dials <= 1 + (now() - began) / 0.29

@@ -24,7 +24,9 @@ from kraft.testing import Simulation, simulated
 
 def attempts(policy: RetryPolicy, seconds: float) -> list[tuple[float, float]]:
     """The time and the following pause of each attempt in an outage."""
-    backoff, now, made = Backoff(policy), 0.0, []
+    backoff = Backoff(policy)
+    now = 0.0
+    made = []
     while now < seconds:
         made.append((now, backoff.fail(now)))
         now += made[-1][1]
@@ -57,7 +59,9 @@ def test_settings_bound_the_pauses(given, shortest: float, longest: float) -> No
 @simulated(histories=1, faults=(), brokers=1, timeout=200)
 async def test_a_reader_backs_off_in_an_outage_and_is_quick_in_the_next(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k:
-        topic, cluster, dials = k.topic("t", value=int), k.runtime.cluster, []
+        topic = k.topic("t", value=int)
+        cluster = k.runtime.cluster
+        dials = []
         usual = cluster._dial
 
         async def refuse(*_: object) -> None:
@@ -73,7 +77,8 @@ async def test_a_reader_backs_off_in_an_outage_and_is_quick_in_the_next(sim: Sim
                 cluster._dial = refuse
                 cluster._pool.close_connections()
                 await records.poll(seconds)
-                cluster._dial, began = usual, sim.now
+                cluster._dial = usual
+                began = sim.now
                 await asyncio.gather(topic.send(2), anext(records))
                 assert sim.now - began < 4
         late = [each for each in dials if dials[0] + 15 < each < dials[0] + 35]
@@ -82,7 +87,8 @@ async def test_a_reader_backs_off_in_an_outage_and_is_quick_in_the_next(sim: Sim
 
 
 def test_patience_doubles_and_returns_after_quick_responses() -> None:
-    patience, waits = Patience(3, 20), []
+    patience = Patience(3, 20)
+    waits = []
     for _ in range(4):
         patience.timed_out()
         waits.append(patience.seconds)
@@ -110,7 +116,8 @@ class BusyServer:
     """Responds with 429 and `wait` at first. `times` has the time of each request."""
 
     def __init__(self, wait: str) -> None:
-        self.wait, self.times = wait, []
+        self.wait = wait
+        self.times = []
 
     async def respond(self, _: web.BaseRequest) -> web.Response:
         self.times.append(time.monotonic())
@@ -183,7 +190,8 @@ async def test_logins_share_the_pause_of_a_failing_token_function() -> None:
 
 @pytest.mark.parametrize("unit", [1, 1000, 10**6, 10**9])
 async def test_an_expiry_may_have_a_smaller_unit(unit: int) -> None:
-    now, made = 1_800_000_000, []
+    now = 1_800_000_000
+    made = []
 
     async def token() -> tuple[str, float]:
         made.append(now)

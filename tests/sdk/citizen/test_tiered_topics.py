@@ -18,7 +18,8 @@ TOPIC_CONFIG = 1
 def enable_remote_storage(response) -> None:
     for config in (each for result in response.results for each in result.configs):
         if config.name == "remote.storage.enable":
-            config.value, config.config_source = "true", TOPIC_CONFIG
+            config.value = "true"
+            config.config_source = TOPIC_CONFIG
 
 
 @pytest.mark.parametrize(("command", "bound"), [("list", " >="), ("describe", " at least ")])

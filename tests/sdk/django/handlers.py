@@ -25,7 +25,8 @@ def drop_connections() -> None:
 
 def on_threads(bootstrap: str) -> None:
     """Each thread has a broken connection, and a record has only one retry. `handle` raises a failure."""
-    together, sessions = threading.Barrier(THREADS), set()
+    together = threading.Barrier(THREADS)
+    sessions = set()
 
     def connect(_: object) -> None:
         sessions.add(query())

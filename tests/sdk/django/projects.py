@@ -25,7 +25,8 @@ NAMESPACE = "django-tests"
 
 class Project:
     def __init__(self, bootstrap: str, folder: Path) -> None:
-        self.bootstrap, self.folder = bootstrap, folder
+        self.bootstrap = bootstrap
+        self.folder = folder
         database = {"NAME": str(folder / "db.sqlite3"), "OPTIONS": {"timeout": PATIENCE}}
         database["OPTIONS"]["init_command"] = "PRAGMA synchronous=OFF"
         self.settings = {

@@ -28,7 +28,8 @@ if django.VERSION >= (6, 0):
 else:
     from django_tasks import signals, task
 
-paid, tenant = Signal(), ContextVar("tenant", default=None)
+paid = Signal()
+tenant = ContextVar("tenant", default=None)
 
 
 def write(line: str) -> None:

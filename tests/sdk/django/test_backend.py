@@ -215,7 +215,9 @@ def await_a_check(project: Project) -> None:
 def test_a_delayed_task_waits_and_a_cancelled_task_fails(
     project: Project, k: kraft.sync.Client, worker: Worker
 ) -> None:
-    now, divide, delay_topic = timezone.now(), project.tasks.divide, f"kraft-delayed.{TOPIC}"
+    now = timezone.now()
+    divide = project.tasks.divide
+    delay_topic = f"kraft-delayed.{TOPIC}"
     soon = divide.using(run_after=now + timedelta(seconds=0.5)).enqueue(1, by=1)
     late, cancelled = (divide.using(run_after=now + timedelta(days=7)).enqueue(1, by=1) for _ in range(2))
     assert project.reach(soon).started_at >= soon.task.run_after
@@ -263,7 +265,8 @@ def test_a_task_outlasts_a_deployment(project: Project, k: kraft.sync.Client, wo
 
 def test_a_slow_sender_leaves_a_postponement_alone(project: Project) -> None:
     result = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
-    row, later = project.rows.get(pk=result.id), timezone.now() + timedelta(days=1)
+    row = project.rows.get(pk=result.id)
+    later = timezone.now() + timedelta(days=1)
     row.send_at = timezone.now()
     project.rows.filter(pk=row.pk).update(send_at=later)
     import_module("kraft.django.sending").end_sending([row], None)
@@ -351,7 +354,8 @@ def test_priorities_keep_their_order_and_sign() -> None:
 def test_a_killed_workers_task_runs_again_and_sigterm_lets_it_finish(project: Project) -> None:
     hold = project.tasks.hold.using(queue_name="stopping")
     with project.closed_gate():
-        killed, result = project.worker("--queue=stopping"), hold.enqueue()
+        killed = project.worker("--queue=stopping")
+        result = hold.enqueue()
         project.reach(result, "RUNNING")
         killed.kill()
         stopped = project.worker("--queue=stopping")
@@ -376,7 +380,8 @@ def test_a_killed_workers_task_runs_again_and_sigterm_lets_it_finish(project: Pr
 def test_pruning_deletes_only_old_results(project: Project) -> None:
     old, new = (project.reach(project.tasks.divide.enqueue(1, by=1)) for _ in range(2))
     waiting = project.tasks.divide.using(queue_name="unserved").enqueue(1, by=1)
-    rows, long_ago = project.rows.filter(pk__in=[old.id, new.id, waiting.id]), timezone.now() - timedelta(15)
+    rows = project.rows.filter(pk__in=[old.id, new.id, waiting.id])
+    long_ago = timezone.now() - timedelta(15)
     rows.update(enqueued_at=long_ago)
     rows.filter(pk=old.id).update(finished_at=long_ago)
     assert call_command("kraft_prune", "--dry-run", stdout=io.StringIO()) == "Finished tasks to delete: 1"

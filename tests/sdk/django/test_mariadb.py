@@ -29,7 +29,9 @@ class Shop:
     """The project with a second database. Its one account is locked, so the tasks' statements wait."""
 
     def __init__(self, project: Project, connection: Any) -> None:
-        self.project, self.port, self.cursor = project, connection.port, connection.cursor()
+        self.project = project
+        self.port = connection.port
+        self.cursor = connection.cursor()
         self.cursor.execute("update account set cents = 0")
         self.cursor.execute("begin")
         self.cursor.execute("select cents from account for update")
@@ -50,7 +52,8 @@ class Shop:
         return {session for (session,) in self.cursor.fetchall()}
 
     def start_attempt(self, *flags: str, user: str = "ada") -> Any:
-        earlier, worker = self.waiting(), self.worker(*flags, user=user)
+        earlier = self.waiting()
+        worker = self.worker(*flags, user=user)
         eventually(lambda: self.waiting() - earlier)
         return worker
 
@@ -134,7 +137,8 @@ def test_a_retry_ends_the_statement_of_a_killed_worker(project: Project, shop: S
 def test_a_lost_task_has_no_statement_left_on_any_thread(project: Project, shop: Shop) -> None:
     result = shop.enqueue(task="execute_on_threads")
     for _ in range(2):
-        earlier, worker = shop.waiting(), shop.worker()
+        earlier = shop.waiting()
+        worker = shop.worker()
         eventually(lambda earlier=earlier: len(shop.waiting() - earlier) == 2)
         worker.kill()
     shop.worker()
@@ -181,6 +185,7 @@ def test_a_worker_that_may_not_end_a_statement_warns(project: Project, shop: Sho
 def test_a_transaction_of_raw_sql_ends_with_its_task(project: Project, shop: Shop) -> None:
     shop.unlock()
     shop.enqueue("begin", UPDATE)
-    later, worker = shop.enqueue(UPDATE, "commit"), shop.worker()
+    later = shop.enqueue(UPDATE, "commit")
+    worker = shop.worker()
     assert (project.reach(later).status, shop.unlock()) == ("SUCCESSFUL", 1)
     assert project.log(worker).count("has left a transaction open in database 'shop'") == 1

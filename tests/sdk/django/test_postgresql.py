@@ -29,7 +29,8 @@ class Site:
     """The project, with its tasks in PostgreSQL."""
 
     def __init__(self, project: Project, database: psycopg.Connection) -> None:
-        self.project, self.database = project, database
+        self.project = project
+        self.database = database
 
     def settings(self, login: str = "postgres", port: int = 0, **options: str) -> dict[str, Any]:
         server = {
@@ -202,7 +203,8 @@ def pooler(site: Site, tmp_path: Path) -> Iterator[int]:
     program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
     if program is None:
         pytest.skip("needs Debian's pgbouncer")
-    port, file = reserve_port(), tmp_path / "pgbouncer.ini"
+    port = reserve_port()
+    file = tmp_path / "pgbouncer.ini"
     file.write_text(
         f"[databases]\npostgres = host=127.0.0.1 port={site.database.info.port} user=postgres\n"
         f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"

@@ -74,7 +74,8 @@ def test_a_killed_worker_takes_the_programs_of_its_tasks_along(project: Project)
 
 
 def test_a_worker_reloads_a_module_that_only_a_tasks_process_has_imported(project: Project) -> None:
-    prices, times = project.folder / "prices.py", count(int(time.time()) + 10)
+    prices = project.folder / "prices.py"
+    times = count(int(time.time()) + 10)
     prices.write_text("")
     (project.folder / "pricing.py").write_text(
         "from tests.sdk.django.tasks import task\n@task\ndef run(): import prices\n"
@@ -130,7 +131,8 @@ def test_a_worker_starts_exactly_max_tasks_and_logs_each_line_once(project: Proj
 def test_a_worker_sends_the_tasks_of_a_former_topic_or_cluster_again(
     project: Project, k: kraft.sync.Client
 ) -> None:
-    divide, topic = project.tasks.divide.using(queue_name="renewed"), f"{NAMESPACE}.renewed"
+    divide = project.tasks.divide.using(queue_name="renewed")
+    topic = f"{NAMESPACE}.renewed"
     waiting, running, old = (divide.enqueue(1, by=1) for _ in range(3))
     scheduled = divide.using(run_after=timezone.now() + timedelta(days=7)).enqueue(1, by=1)
     project.rows.filter(pk=running.id).update(status="RUNNING")  # its worker has died
@@ -176,7 +178,8 @@ def test_a_worker_exits_without_the_threads_of_an_abandoned_task(
     if has_second_signal:
         eventually(lambda: "stops after its running tasks" in project.log(worker))
         worker.terminate()
-    status, log = worker.wait(PATIENCE), project.log(worker)
+    status = worker.wait(PATIENCE)
+    log = project.log(worker)
     project.rows.filter(pk=result.id).update(status="FAILED")
     assert (status, "has returned its running tasks" in log) == (int(has_second_signal), has_second_signal)
     assert "the exit handlers have run" in log
@@ -198,7 +201,8 @@ def test_a_worker_waits_for_the_database_and_the_cluster(project: Project, tmp_p
 
 @in_both_modes
 def test_a_worker_reloads_changed_code_and_outlasts_a_mistake(project: Project) -> None:
-    module, times = project.folder / "edited.py", count(int(time.time()) + 10)
+    module = project.folder / "edited.py"
+    times = count(int(time.time()) + 10)
     source = "from tests.sdk.django.tasks import task\n@task\ndef version(): return {}\n"
 
     def save(text: str) -> None:

@@ -20,7 +20,8 @@ async def first(topic: kraft.Topic, count: int) -> list[kraft.Record]:
 
 
 async def test_records_arrive_unchanged_and_pass_a_longer_delay(k, name) -> None:
-    topic, stamp = k.topic(name, value=kraft.optional(bytes)), k.runtime.clock_ms() - 5
+    topic = k.topic(name, value=kraft.optional(bytes))
+    stamp = k.runtime.clock_ms() - 5
     await topic.create(partitions=2)
     await topic.send(b"later", partition=1, after=timedelta(days=400))
     sent = [(b"a", b"v"), (None, b""), (b"", None)]
@@ -87,7 +88,8 @@ async def test_every_way_of_sending_takes_a_delay_or_a_moment(k, orders) -> None
 
 
 async def test_cancelling_reports_whether_it_came_in_time(k, orders, invoices) -> None:
-    waiting, due = await orders.send(1, after=3600), await orders.send(2, after=0.01)
+    waiting = await orders.send(1, after=3600)
+    due = await orders.send(2, after=0.01)
     await first(orders, 1)
     assert await orders.cancel_delayed(list(waiting))
     for late in (due, await orders.send(3, after=0), waiting._replace(offset=1000)):

@@ -84,7 +84,8 @@ async def test_the_offsets_of_a_deleted_input_do_not_reach_its_namesake(sim: Sim
             await filled(other, "orders", 4)
 
     async with kraft.connect("localhost:9092") as k, asyncio.timeout(20):
-        orders, invoices = await filled(k, "orders", 2), await filled(k, "invoices")
+        orders = await filled(k, "orders", 2)
+        invoices = await filled(k, "invoices")
         async with orders.process(group="g") as processor:
             await (await anext(processor)).commit()
             await (await anext(processor)).send(invoices, -1)
@@ -100,7 +101,8 @@ class SlowLine:
     """A transport that sends 20 kB a second."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
-        self._transport, self._free_at = transport, 0.0
+        self._transport = transport
+        self._free_at = 0.0
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._transport, name)
@@ -143,7 +145,8 @@ async def test_a_large_transaction_gets_through_a_slow_line(way: str) -> None:
 
 @healthy
 async def test_backpressure_does_not_undo_a_pause(sim: Simulation) -> None:
-    gate, seen = asyncio.Event(), []
+    gate = asyncio.Event()
+    seen = []
 
     async def handler(record) -> None:
         await gate.wait()
@@ -171,7 +174,8 @@ async def test_until_end_waits_for_the_seek_of_on_assigned(protocol: str) -> Non
         await records.seek(0, *partitions)
 
     async with kraft.connect("localhost:9092", group_protocol=protocol) as k:
-        orders, seen = await filled(k, "orders", 2), []
+        orders = await filled(k, "orders", 2)
+        seen = []
         for _ in range(2):
             async with orders.read(group="g", on_assigned=from_start) as records:
                 await records.handle(seen.append, until_end=True)
@@ -188,7 +192,8 @@ async def test_until_end_follows_a_seek_back_from_beyond_the_end(sim: Simulation
             await records.seek(0)
 
     async with kraft.connect("localhost:9092") as k, asyncio.timeout(5):
-        orders, seen = await filled(k, "orders", 2), []
+        orders = await filled(k, "orders", 2)
+        seen = []
         async with orders.read() as records:
             await records.handle(handler, until_end=True)
     assert seen == [0, 1, 0, 1]

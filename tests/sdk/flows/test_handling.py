@@ -23,7 +23,9 @@ async def uncommitted(orders: kraft.Topic) -> list[int]:
 
 
 async def test_keys_run_together_and_each_key_in_order(orders) -> None:
-    together, active, seen = asyncio.Barrier(3), set(), []
+    together = asyncio.Barrier(3)
+    active = set()
+    seen = []
 
     async def handler(record) -> None:
         assert record.key not in active

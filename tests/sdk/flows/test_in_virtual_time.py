@@ -70,7 +70,8 @@ async def test_a_handler_that_ignores_its_timeout_is_not_run_twice_at_once() -> 
 
 @healthy
 async def test_slow_handlers_stop_the_fetching_and_keep_the_membership(sim: Simulation) -> None:
-    gate, seen = asyncio.Event(), []
+    gate = asyncio.Event()
+    seen = []
 
     async def handler(record) -> None:
         seen.append(record.value)
@@ -118,7 +119,8 @@ async def test_an_orderly_rebalance_repeats_nothing(sim: Simulation, protocol: s
 @healthy
 async def test_the_output_of_an_expelled_member_is_dropped(sim: Simulation, protocol: str) -> None:
     async with kraft.connect("localhost:9092", group_protocol=protocol, max_poll_interval_ms=1000) as k:
-        orders, invoices = await filled(k, "orders", 1), await filled(k, "invoices")
+        orders = await filled(k, "orders", 1)
+        invoices = await filled(k, "invoices")
         async with orders.process(group="g") as slow:
             stale = await anext(slow)
             await stale.send(invoices, -1)
@@ -141,7 +143,8 @@ async def test_a_slow_body_outlasts_the_transaction_timeout_only_in_process(sim:
         await sim.elapse(12)
 
     async with kraft.connect("localhost:9092", transaction_timeout_ms=1000) as k:
-        orders, invoices = await filled(k, "orders", 1), await filled(k, "invoices")
+        orders = await filled(k, "orders", 1)
+        invoices = await filled(k, "invoices")
         async for tx in orders.process(group="g", until_end=True):
             await slowly(tx, 0)
         with pytest.raises(kraft.TransactionAbortedError):
@@ -156,7 +159,8 @@ async def test_a_slow_body_outlasts_the_transaction_timeout_only_in_process(sim:
 @healthy
 async def test_a_transaction_is_atomic_whenever_it_is_cancelled(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092", transactional_id="only") as k:
-        topics, number = [await filled(k, "orders"), await filled(k, "invoices")], 0
+        topics = [await filled(k, "orders"), await filled(k, "invoices")]
+        number = 0
         for number, patience in enumerate([None, *(0.0001 * 1.2**step for step in range(40)), None]):
             with suppress(TimeoutError):
                 async with asyncio.timeout(patience), k.transaction() as tx:
@@ -172,7 +176,8 @@ async def test_a_transaction_is_atomic_whenever_it_is_cancelled(sim: Simulation)
 @healthy
 async def test_a_delayed_record_outlives_its_sender_and_is_punctual(sim: Simulation, relay: str) -> None:
     async with kraft.connect("localhost:9092") as k:
-        orders, due = await filled(k, "orders"), {}
+        orders = await filled(k, "orders")
+        due = {}
         async with orders.read(deliver_delayed=relay == "reader") as records:
             async with kraft.connect("localhost:9092") as sender:
                 for delay in (12, 11):
@@ -196,7 +201,9 @@ async def test_a_large_backlog_is_read_twice_unless_the_file_is_full(
         reads.append(1)
         return unwrapped(*arguments)
 
-    reads, unwrapped, delays = [], relay.unwrapped, [number * 7 % 40 for number in range(40)]
+    reads = []
+    unwrapped = relay.unwrapped
+    delays = [number * 7 % 40 for number in range(40)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(relay, "unwrapped", counted)
         patch.setattr(timetable_file, "MAX_BYTES", file_bytes)
@@ -254,8 +261,10 @@ async def test_closing_the_client_makes_no_dead_letters(sim: Simulation) -> None
             await records.handle(bill, concurrency=4)
 
     async with kraft.connect("localhost:9092") as k:
-        orders, invoices = await filled(k, "orders", 100), await filled(k, "invoices")
-        failed, under_way = await filled(k, "failed"), asyncio.Event()
+        orders = await filled(k, "orders", 100)
+        invoices = await filled(k, "invoices")
+        failed = await filled(k, "failed")
+        under_way = asyncio.Event()
         serving = asyncio.create_task(serve())
         await under_way.wait()
     with pytest.raises(kraft.ClientClosedError):
@@ -289,7 +298,9 @@ async def test_a_backlog_does_not_delay_another_topic(sim: Simulation) -> None:
         await sim.elapse(0.1)
 
     async with kraft.connect("localhost:9092") as k:
-        busy, quiet, seen = await filled(k, "busy", 300, partitions=2), await filled(k, "quiet"), []
+        busy = await filled(k, "busy", 300, partitions=2)
+        quiet = await filled(k, "quiet")
+        seen = []
         async with k.read([busy, quiet]) as records:
             await records.handle(handler)
     assert seen.index("quiet") < 20
@@ -299,7 +310,8 @@ async def test_a_backlog_does_not_delay_another_topic(sim: Simulation) -> None:
 @healthy
 async def test_a_job_gets_the_records_that_are_due_at_its_start(sim: Simulation, way: str) -> None:
     async with kraft.connect("localhost:9092") as k:
-        orders, seen = await filled(k, "orders"), []
+        orders = await filled(k, "orders")
+        seen = []
         await orders.send_many([1, 2], after=11)
         await orders.send_soon(3, after=3600)
     await sim.elapse(11.1)

@@ -7,7 +7,8 @@ import random
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
 
-FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)
+FIRST = TopicPartition("t", 0)
+SECOND = TopicPartition("t", 1)
 
 
 def queued(keys: str, capacity: int = 1000) -> KeyQueues:
@@ -39,7 +40,8 @@ def test_a_retry_holds_back_its_key_and_the_offset() -> None:
 
 def test_winding_down_fills_the_gaps_and_starts_nothing_newer() -> None:
     queues = queued("aabac")
-    a, b = queues.start(0), queues.start(0)
+    a = queues.start(0)
+    b = queues.start(0)
     queues.wind_down([FIRST, SECOND])
     queues.finish(a)
     queues.finish(b)
@@ -52,7 +54,8 @@ def test_winding_down_fills_the_gaps_and_starts_nothing_newer() -> None:
 
 def test_a_dropped_record_is_not_mistaken_for_the_same_offset_read_again() -> None:
     queues = queued("abc")
-    a, b = queues.start(0), queues.start(0)
+    a = queues.start(0)
+    b = queues.start(0)
     queues.retry(b, at=1)
     assert not queues.follows(FIRST, 0)
     queues.drop([FIRST])
@@ -75,7 +78,10 @@ def test_a_full_partition_leaves_the_others_their_share_and_dead_letters_count()
 def test_in_any_order_of_events_keys_stay_ordered_and_offsets_pass_only_finished_records() -> None:
     for chance in map(random.Random, range(100)):
         keys = "".join(chance.choices("abc", k=20))
-        queues, running, unfinished, dead_letters = queued(keys), [], set(range(20)), []
+        queues = queued(keys)
+        running = []
+        unfinished = set(range(20))
+        dead_letters = []
         while unfinished:
             running += started(queues)
             job = running.pop(chance.randrange(len(running)))
@@ -100,7 +106,8 @@ def test_partitions_take_turns() -> None:
 
 def test_output_that_fills_the_share_lets_only_the_oldest_record_run() -> None:
     queues = queued("abcd", capacity=100)
-    a, b = queues.start(0), queues.start(0)
+    a = queues.start(0)
+    b = queues.start(0)
     queues.retry(a, at=5)
     assert queues.finish(b, "large", 100) == (0, [])
     assert started(queues) == []

@@ -21,7 +21,9 @@ class LossyLine:
     """A transport that falls silent at a request. `losses` maps an API to "request" or "response"."""
 
     def __init__(self, transport: asyncio.Transport, losses: dict[ApiKey, str]) -> None:
-        self._transport, self._losses, self._is_silent = transport, losses, False
+        self._transport = transport
+        self._losses = losses
+        self._is_silent = False
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._transport, name)
@@ -55,7 +57,8 @@ async def created(k: kraft.Client, name: str) -> kraft.Topic:
 async def test_after_an_unanswered_commit_the_offsets_tell_its_outcome(sim: Simulation, lost: str) -> None:
     losses = {ApiKey.END_TXN: lost}
     async with lossy_client(losses) as k:
-        orders, invoices = await created(k, "orders"), await created(k, "invoices")
+        orders = await created(k, "orders")
+        invoices = await created(k, "invoices")
         await orders.send(1)
         async for tx in orders.process(group="g", until_end=True):
             await tx.send(invoices, 1)
@@ -80,7 +83,8 @@ async def test_commits_that_keep_failing_end_the_loop() -> None:
 async def test_the_coordinator_refuses_a_member_that_missed_its_expulsion(sim: Simulation) -> None:
     losses = {}
     async with lossy_client(losses, **GROUPS) as zombie, kraft.connect("localhost:9092", **GROUPS) as k:
-        orders, invoices = await created(k, "orders"), await created(k, "invoices")
+        orders = await created(k, "orders")
+        invoices = await created(k, "invoices")
         await orders.send(1)
         async with zombie.topic("orders").process(group="g") as processor:
             stale = await anext(processor)
@@ -162,7 +166,8 @@ async def test_a_deleted_input_does_not_count_as_committed(sim: Simulation, lost
 
     losses = {}
     async with lossy_client(losses) as k:
-        orders, invoices = await created(k, "orders"), await created(k, "invoices")
+        orders = await created(k, "orders")
+        invoices = await created(k, "invoices")
         await orders.send(1)
         if lost is ApiKey.END_TXN:
             with pytest.raises(kraft.OutcomeUnknownError, match="input topic was deleted"):

@@ -16,7 +16,8 @@ async def test_only_the_output_of_a_successful_attempt_is_stored(k, orders, invo
         if tx.record.value == 2 or calls == [0]:
             raise LookupError
 
-    calls, failed = [], k.topic(f"{name}.failed")
+    calls = []
+    failed = k.topic(f"{name}.failed")
     await orders.send_many(range(4))
     await k.topic(name).send(b"not a number")
     processor = orders.process(group=name, retries=1, backoff=0.01, dead_letter=failed.name, until_end=True)
@@ -55,7 +56,8 @@ async def test_stop_commits_the_started_records_and_ends_their_transactions(orde
             processor.stop()
         await tx.send(invoices, tx.record.value)
 
-    transactions, processor = [], orders.process(group=name)
+    transactions = []
+    processor = orders.process(group=name)
     await orders.send_many(range(4))
     await processor.handle(bill)
     assert await values(invoices) == [0, 1]
@@ -83,7 +85,8 @@ async def test_misuse_is_explained_and_makes_no_dead_letter(k, orders, name) -> 
 
 def test_the_sync_twins(bootstrap, name) -> None:
     with kraft.sync.connect(bootstrap) as k:
-        orders, shares = k.topic(name, value=int), k.topic(f"{name}.shares", value=int)
+        orders = k.topic(name, value=int)
+        shares = k.topic(f"{name}.shares", value=int)
         orders.create(partitions=1)
         shares.create(partitions=1)
         orders.send_many([5, 0, 20])

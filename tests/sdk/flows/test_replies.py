@@ -19,7 +19,8 @@ async def test_each_request_gets_its_own_reply(bootstrap, orders, invoices, name
                 await invoices.reply(request, -2)
 
     async with kraft.connect(bootstrap) as other:
-        their_orders, their_invoices = other.topic(name, value=int), other.topic(invoices.name, value=int)
+        their_orders = other.topic(name, value=int)
+        their_invoices = other.topic(invoices.name, value=int)
         *replies, _ = await asyncio.gather(
             orders.request(1, replies=invoices, timeout=120),
             orders.request(2, replies=invoices, timeout=120, key="a", headers={"kafka_correlationId": "old"}),
@@ -58,7 +59,8 @@ async def test_closing_the_client_ends_a_waiting_request(bootstrap, orders, invo
 
 def test_the_sync_twins(bootstrap, name) -> None:
     with kraft.sync.connect(bootstrap) as k, ThreadPoolExecutor(1) as thread:
-        questions, answers = k.topic(name, value=int), k.topic(f"{name}.answers", value=str)
+        questions = k.topic(name, value=int)
+        answers = k.topic(f"{name}.answers", value=str)
         questions.create()
         answers.create()
         answer = thread.submit(questions.request, 6, replies=answers, timeout=120)

@@ -59,7 +59,9 @@ async def processing(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) 
 
 
 async def transactions(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> None:
-    numbers, committed, aborted = iter(NUMBERS), set(), set()
+    numbers = iter(NUMBERS)
+    committed = set()
+    aborted = set()
 
     async def write(k: kraft.Client) -> None:
         for number in numbers:
@@ -80,7 +82,8 @@ async def transactions(sim: Simulation, orders: kraft.Topic, output: kraft.Topic
 
 
 async def dead_letters(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> None:
-    attempts, handled = Counter(), {}
+    attempts = Counter()
+    handled = {}
 
     async def handler(record: kraft.Record) -> None:
         attempts[record.value] += 1
@@ -139,7 +142,8 @@ async def replays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> 
 
 
 async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> None:
-    due, seen = {}, set()
+    due = {}
+    seen = set()
 
     async def read(k: kraft.Client) -> None:
         async with k.topic("orders", value=int).read() as records:

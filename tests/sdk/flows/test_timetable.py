@@ -32,15 +32,20 @@ def test_only_the_earliest_records_that_fit_are_held() -> None:
 @pytest.mark.parametrize("capacity", [0, 3, 1000])
 def test_due_records_leave_once_and_in_order_through_passes_and_restarts(capacity: int) -> None:
     for chance in map(random.Random, range(10)):
-        table, position, log, waiting = Timetable(capacity), 0, [], {}
+        table = Timetable(capacity)
+        position = 0
+        log = []
+        waiting = {}
         for now in range(30):
             for _ in range(chance.randrange(4)):
                 name = b"%d" % len(log)
                 waiting[name] = now + chance.randrange(-5, 12)
                 log.append((name, waiting[name]))
             if chance.random() < 0.1:
-                table, position = Timetable(capacity), 0
-            position, delivered = read(table, log, position), []
+                table = Timetable(capacity)
+                position = 0
+            position = read(table, log, position)
+            delivered = []
             while table.needs_pass or table.next_due <= now:
                 if table.needs_pass:
                     table.begin_pass()

@@ -43,7 +43,8 @@ def test_corrupt_or_absent_records_are_released_and_never_taken_for_gaps() -> No
 
 @given(st.sets(st.integers(0, 19)))
 def test_an_expired_lock_does_not_take_other_acceptances_along(expired: set[int]) -> None:
-    locks, found = Locks(), acquired(batch(0, 20), range(20))
+    locks = Locks()
+    found = acquired(batch(0, 20), range(20))
     locks.acquire(PLACE, found, 0)
     for each in found.deliveries:
         locks.settle(each, Outcome.ACCEPT)
@@ -59,7 +60,8 @@ def test_an_expired_lock_does_not_take_other_acceptances_along(expired: set[int]
 
 
 def test_an_outcome_replaces_a_waiting_renewal_and_a_redelivery_ends_the_older_delivery() -> None:
-    locks, found = Locks(), acquired(batch(0, 2), range(2))
+    locks = Locks()
+    found = acquired(batch(0, 2), range(2))
     locks.duration = 30
     locks.acquire(PLACE, found, 0)
     locks.renew(9)
@@ -74,7 +76,8 @@ def test_an_outcome_replaces_a_waiting_renewal_and_a_redelivery_ends_the_older_d
 
 
 def holding(grace: float) -> tuple[Locks, list[Delivery]]:
-    locks, found = Locks(lambda: 0.0), acquired(batch(0, 2), range(2))
+    locks = Locks(lambda: 0.0)
+    found = acquired(batch(0, 2), range(2))
     locks.set_duration(30)
     locks.set_grace(grace)
     locks.acquire(PLACE, found, 0)
@@ -95,7 +98,8 @@ def test_only_a_broker_with_a_grace_gets_tags(grace: float, tags: tuple[int, boo
 def test_locks_outlive_a_change_of_the_leader_only_if_both_leaders_have_a_grace(
     old: float, new: float
 ) -> None:
-    (locks, tasks), successor = holding(old), Locks(lambda: 0.0)
+    (locks, tasks) = holding(old)
+    successor = Locks(lambda: 0.0)
     _, lost = locks.move(PLACE, successor, 0)
     assert not any(each.is_held for each in tasks)
     assert lost + successor.set_grace(new) == ([] if old and new else tasks)

@@ -35,7 +35,8 @@ async def filled(k: kraft.Client, count: int, partitions: int = 1, name: str = "
 @pytest.mark.parametrize(("members", "concurrency"), [(1, 50), pytest.param(50, 1, marks=pytest.mark.long)])
 @healthy
 async def test_fifty_workers_on_one_partition_are_all_busy(members, concurrency, sim: Simulation) -> None:
-    running, counts = set(), []
+    running = set()
+    counts = []
 
     async def work(task: kraft.Task) -> None:
         running.add(task.value)
@@ -57,7 +58,8 @@ async def test_fifty_workers_on_one_partition_are_all_busy(members, concurrency,
 @three_brokers
 async def test_one_free_slot_serves_three_brokers_at_once(sim: Simulation) -> None:
     async with connect() as k:
-        jobs, started = await filled(k, 0, partitions=3), asyncio.Queue()
+        jobs = await filled(k, 0, partitions=3)
+        started = asyncio.Queue()
         async with jobs.queue("q").handle_in_background(lambda task: started.put_nowait(task.delivery_count)):
             for partition in (0, 1, 2, 2, 0):
                 await sim.elapse(2.3)
@@ -71,7 +73,8 @@ async def test_one_free_slot_serves_three_brokers_at_once(sim: Simulation) -> No
 @three_brokers
 async def test_idle_brokers_give_their_slots_back_and_get_few_requests(sim: Simulation) -> None:
     async with connect() as k:
-        jobs, started = await filled(k, 0, partitions=3), []
+        jobs = await filled(k, 0, partitions=3)
+        started = []
 
         async def work(task: kraft.Task) -> None:
             started.append(task.value)
@@ -104,7 +107,8 @@ async def test_a_busy_worker_holds_back_no_partition(sim: Simulation) -> None:
 async def test_a_running_task_survives_a_change_of_the_lock_time(sim: Simulation, caplog) -> None:
     logging.getLogger("kraft").addHandler(caplog.handler)
     async with connect() as k, (await filled(k, 2)).queue("q", lock=3, attempts=4) as queue:
-        long, short = await anext(queue), await anext(queue)
+        long = await anext(queue)
+        short = await anext(queue)
         async with k.topic("jobs", value=int).queue("q", lock=30, attempts=4, backoff=0) as rival:
             short.accept()
             assert (await rival.poll(8), long.is_lost) == ([], False)
@@ -255,7 +259,8 @@ async def test_tasks_keep_their_attempts_while_the_schemas_are_missing(sim: Simu
 @healthy
 async def test_a_worker_outlasts_the_deletion_of_its_topic(sim: Simulation) -> None:
     async with connect() as k:
-        jobs, done = await filled(k, 1), []
+        jobs = await filled(k, 1)
+        done = []
         async with jobs.queue("q").handle_in_background(lambda task: done.append(task.value)):
             await sim.until(lambda: done)
             await jobs.delete()
@@ -268,7 +273,8 @@ async def test_a_worker_outlasts_the_deletion_of_its_topic(sim: Simulation) -> N
 @healthy
 async def test_a_worker_sets_its_group_up_again_for_a_new_topic_of_the_same_name(sim: Simulation) -> None:
     async with connect() as k, kraft.connect("localhost:9092") as operator:
-        jobs, done = await filled(k, 1), []
+        jobs = await filled(k, 1)
+        done = []
         async with jobs.queue("q").handle_in_background(lambda task: done.append(task.value)):
             await sim.until(lambda: done)
             # A new cluster has neither the group's start nor the topic's id.
@@ -289,7 +295,8 @@ async def test_the_engine_changes_its_topics_and_its_limit_while_it_runs(sim: Si
         for name in "ab":
             await filled(k, 5, name=name)
         await configure_group(k.runtime, "a", "q", {}, 2)
-        got, problems = [], []
+        got = []
+        problems = []
         lost = lambda *reason: problems.append(reason)  # noqa: E731
         member = ShareMember(k.runtime.cluster, ShareOptions("q"), got.extend, lost, problems.append)
         await member.start()
@@ -311,7 +318,8 @@ async def test_the_engine_gathers_only_after_several_records_that_leave_room(sim
     async with connect() as k:
         jobs = await filled(k, 0)
         await configure_group(k.runtime, "jobs", "q", {}, 2)
-        got, problems = [], []
+        got = []
+        problems = []
         lost = lambda *reason: problems.append(reason)  # noqa: E731
         member = ShareMember(
             k.runtime.cluster, ShareOptions("q", gather=1), got.extend, lost, problems.append

@@ -49,7 +49,9 @@ class Member(NamedTuple):
 
 @asynccontextmanager
 async def member_of(k: kraft.Client, limit: int) -> AsyncIterator[Member]:
-    got, lost, failures = [], [], []
+    got = []
+    lost = []
+    failures = []
     note_loss = lambda deliveries, _: lost.extend(deliveries)  # noqa: E731
     engine = ShareMember(k.runtime.cluster, ShareOptions("q"), got.extend, note_loss, failures.append)
     engine.subscribe(["jobs"])
@@ -92,7 +94,8 @@ async def test_locks_and_outcomes_outlive_a_restart_of_the_only_broker(sim: Simu
         jobs = await queue_of(k, 5)
         async with member_of(k, 4) as holder:
             await sim.until(lambda: len(holder.got) == 4)
-            (done, refused, unbegun, running), held = holder.got, []
+            (done, refused, unbegun, running) = holder.got
+            held = []
             holder.engine.limit = 0
             holder.engine.on_held.append(lambda: held.append(running.is_held))
             async with member_of(k, 0) as rival:
@@ -146,7 +149,8 @@ async def test_a_lock_is_in_doubt_while_its_leader_is_silent_for_the_grace(sim: 
         await queue_of(k, 1)
         async with member_of(k, 1) as holder:
             await sim.until(lambda: holder.got)
-            (task,), loop = holder.got, sim._machines[1].process.loop
+            (task,) = holder.got
+            loop = sim._machines[1].process.loop
             loop.pause()
             await sim.elapse(CLAIM_GRACE)
             assert (task.is_held, task.is_lost) == (False, False)
@@ -171,7 +175,8 @@ async def test_a_second_worker_gets_half_of_the_locks(sim: Simulation) -> None:
 
 @three_brokers
 async def test_a_rolling_restart_of_brokers_and_workers_runs_each_task_once(sim: Simulation) -> None:
-    runs, counts = Counter[int](), set()
+    runs = Counter[int]()
+    counts = set()
 
     async def run(task: kraft.Task) -> None:
         runs[task.value] += 1
@@ -196,7 +201,8 @@ async def test_a_rolling_restart_of_brokers_and_workers_runs_each_task_once(sim:
     async with kraft.connect("localhost:9092") as k:
         jobs = k.topic("jobs", value=int)
         await jobs.create(partitions=3)
-        workers, sending = [start_worker() for _ in range(3)], asyncio.create_task(send(jobs))
+        workers = [start_worker() for _ in range(3)]
+        sending = asyncio.create_task(send(jobs))
         await sim.until(lambda: len(runs) > 500)
         for broker in (1, 2, 3):
             await stop(sim, broker)
@@ -240,7 +246,8 @@ async def test_a_backlog_goes_on_as_soon_as_all_members_are_back(sim: Any) -> No
             async with member_of(k, 0) as rival:
                 for broker in (1, 2, 3):
                     await stop(sim, broker)
-                    stopped_at, rival.engine.limit = sim.now, broker
+                    stopped_at = sim.now
+                    rival.engine.limit = broker
                     await sim.until(lambda: len(rival.got) == rival.engine.limit)
                     assert sim.now - stopped_at < 1.5
                     await start(sim, broker)
@@ -338,7 +345,8 @@ async def test_a_report_does_not_count_for_claims_of_an_earlier_epoch(sim: Simul
         async with member_of(k, 1) as holder:
             await sim.until(lambda: holder.got)
             async with member_of(k, 1) as rival:
-                (session,), leader = holder.engine._sessions.values(), holder.got[0].broker
+                (session,) = holder.engine._sessions.values()
+                leader = holder.got[0].broker
                 resume = pause(holder.engine)
                 await reassign(k, [leader, leader % 3 + 1])
                 await sim.elapse(2)

@@ -65,7 +65,8 @@ async def test_an_urgent_task_gets_the_next_free_slot(
 @three_brokers
 async def test_an_idle_worker_finds_each_priority_and_then_starts_its_tasks_at_once(sim: Simulation) -> None:
     async with connect() as k, kraft.connect("localhost:9092") as sender:
-        jobs, started = await filled(sender, 0), asyncio.Queue()
+        jobs = await filled(sender, 0)
+        started = asyncio.Queue()
         queue = k.topic("jobs").queue("q")
         async with queue.handle_in_background(lambda task: started.put_nowait(task.priority)):
             await sim.elapse(1)
@@ -132,7 +133,8 @@ async def test_a_queue_that_starts_at_latest_takes_the_first_task_of_a_new_prior
         got.append(task.value)
 
     async with connect() as k:
-        jobs, got = await filled(k, 0), []
+        jobs = await filled(k, 0)
+        got = []
         await jobs.send(0, priority=1)
         async with jobs.queue("q", start="latest").handle_in_background(note):
             await sim.elapse(1)
@@ -148,9 +150,11 @@ async def test_a_queue_that_starts_at_latest_takes_the_first_task_of_a_new_prior
 @healthy
 async def test_the_engine_fetches_once_and_closes_the_sessions_of_former_ranks(sim: Simulation) -> None:
     async with connect() as k:
-        first, _ = await filled(k, 0, name="a"), await filled(k, 1, name="b")
+        first = await filled(k, 0, name="a")
+        _ = await filled(k, 1, name="b")
         await configure_group(k.runtime, "a", "q", {}, 2)
-        got, problems = [], []
+        got = []
+        problems = []
         lost = lambda *reason: problems.append(reason)  # noqa: E731
         options = ShareOptions("q", ignores_assignment=True)
         member = ShareMember(k.runtime.cluster, options, got.extend, lost, problems.append)

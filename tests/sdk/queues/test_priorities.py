@@ -38,7 +38,8 @@ async def test_each_way_of_sending_reaches_the_queue_with_its_priority(
 async def test_the_synchronous_client_has_priorities_and_several_topics(servers: str, name: str) -> None:
     def program() -> set[tuple[object, int]]:
         with kraft.sync.connect(servers) as k:
-            numbers, plain = k.topic(name, value=int), k.topic(f"{name}-plain")
+            numbers = k.topic(name, value=int)
+            plain = k.topic(f"{name}-plain")
             numbers.create()
             plain.create()
             numbers.send(1, priority=1)
@@ -55,7 +56,9 @@ async def test_the_synchronous_client_has_priorities_and_several_topics(servers:
 
 
 async def test_side_topics_follow_a_raised_size_limit(k: kraft.Client, name: str) -> None:
-    jobs, cluster, large = k.topic(name), k.runtime.cluster, os.urandom(200_000)
+    jobs = k.topic(name)
+    cluster = k.runtime.cluster
+    large = os.urandom(200_000)
     await jobs.create(partitions=1, config={"max.message.bytes": 10_000})
     await jobs.send(b"", priority=1, after=3600)
     async with jobs.queue(name) as queue:
@@ -71,7 +74,9 @@ async def test_side_topics_follow_a_raised_size_limit(k: kraft.Client, name: str
 
 
 async def test_a_readers_dead_letter_topic_follows_its_topics_size_limit(k: kraft.Client, name: str) -> None:
-    source, failed, large = k.topic(name), k.topic(f"{name}.failed"), os.urandom(200_000)
+    source = k.topic(name)
+    failed = k.topic(f"{name}.failed")
+    large = os.urandom(200_000)
     await source.create()
     await failed.create(config={"max.message.bytes": 10_000})
     await source.send(large)
@@ -105,7 +110,8 @@ async def test_apache_kafka_is_asked_for_urgent_tasks_before_each_fetch(
     apache_bootstrap: str, name: str
 ) -> None:
     async with kraft.connect(apache_bootstrap) as k:
-        jobs, seen = k.topic(name, value=int), []
+        jobs = k.topic(name, value=int)
+        seen = []
         await jobs.create(partitions=1)
         async with jobs.queue(name, priorities=[1, 2]) as queue:
             for priority in (2, 1, 0):  # each leader has then loaded its partition

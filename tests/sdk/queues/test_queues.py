@@ -21,7 +21,8 @@ async def dead_letters_of(k: kraft.Client, topic: str, count: int) -> list[kraft
 
 
 async def test_tasks_that_were_sent_before_the_first_worker_are_done_once(k: kraft.Client, name: str) -> None:
-    jobs, done = k.topic(name, value=int), []
+    jobs = k.topic(name, value=int)
+    done = []
     await jobs.create(partitions=3)
     await jobs.send_many(range(100), key=lambda number: number)
 
@@ -36,7 +37,9 @@ async def test_tasks_that_were_sent_before_the_first_worker_are_done_once(k: kra
 
 async def test_a_worker_takes_no_more_than_it_can_start(jobs: kraft.Topic, name: str) -> None:
     await jobs.send_many(range(20))
-    started, others_done, quick = asyncio.Event(), asyncio.Event(), []
+    started = asyncio.Event()
+    others_done = asyncio.Event()
+    quick = []
 
     async def slow(_: kraft.Task) -> None:
         started.set()
@@ -134,7 +137,8 @@ async def test_locks_outlast_their_duration(jobs: kraft.Topic, name: str) -> Non
 
 async def test_plain_functions_run_on_threads(jobs: kraft.Topic, name: str) -> None:
     await jobs.send_many(range(3))
-    together, loops = threading.Barrier(3, timeout=60), []
+    together = threading.Barrier(3, timeout=60)
+    loops = []
 
     async def finish() -> None:
         loops.append(asyncio.get_running_loop())
@@ -205,7 +209,8 @@ async def test_a_denied_group_is_named(apache_kafka, name: str) -> None:
 
 
 async def test_health_traces_and_metrics_show_a_queue(servers: str, name: str) -> None:
-    recorded, states = Recorded(), []
+    recorded = Recorded()
+    states = []
     async with kraft.connect(servers, telemetry=recorded.telemetry, fetch_max_wait_ms=50) as k:
         jobs = k.topic(name, value=int)
         await jobs.create(partitions=1)

@@ -217,7 +217,8 @@ def test_corrupt_values_do_not_add_up_to_rows(kind: Any, values: tuple[bytes, ..
 
 
 def test_untyped_text_stays_text_in_its_place() -> None:
-    first, second = b'{"n":1,"day":"2026-01-02","later":null}', b'{"day":"x","later":["2026-01-02"]}'
+    first = b'{"n":1,"day":"2026-01-02","later":null}'
+    second = b'{"day":"x","later":["2026-01-02"]}'
     found = columns(kraft.JSON, first, second, decodes=False)
     assert list(found.items()) == [
         ("n", [1, None]),
@@ -260,7 +261,8 @@ ROWS = st.tuples(
 def test_bulk_cutting_agrees_with_the_decoder(groups: list[list[Any]], data: st.DataObject) -> None:
     from kraft.sdk.arrow.raw_columns import raw_columns
 
-    batches, count = [], 0
+    batches = []
+    count = 0
     for rows in groups:
         appended = data.draw(st.none() | st.just(77))
         batches.append(fetched(rows, count, base_offset=count * 2, log_append_time_ms=appended))

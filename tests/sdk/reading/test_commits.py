@@ -49,7 +49,8 @@ async def test_failed_batch_is_not_committed(numbers: Numbers, error: type[BaseE
 async def test_cancelled_waits_lose_nothing(numbers: Numbers, member: kraft.ReadOptions) -> None:
     values: list[int] = []
     async with numbers.read(**member) as records, asyncio.timeout(PATIENCE):
-        batches, turns = records.batches(1), 0
+        batches = records.batches(1)
+        turns = 0
         while len(values) < 10:
             waiting = asyncio.ensure_future(anext(batches))
             for _ in range(turns := (turns + 1) % 7):

@@ -27,7 +27,8 @@ def pickled(original: Any) -> Any:
 
 @pytest.mark.parametrize("duplicate", [pickled, copy.deepcopy])
 async def test_a_copy_has_everything_but_the_client(k: kraft.Client, name: str, duplicate: Any) -> None:
-    orders, raw = k.topic(name, value=Order, key=str), k.topic(name)
+    orders = k.topic(name, value=Order, key=str)
+    raw = k.topic(name)
     await orders.create(partitions=1)
     await orders.send_many([Order("x" * 40_000, n) for n in range(3)], key=lambda _: "a", headers={"h": "1"})
     await raw.send(b"junk", key="b")
@@ -46,7 +47,8 @@ async def test_a_copy_has_everything_but_the_client(k: kraft.Client, name: str, 
 
 
 async def test_a_process_pool_takes_records_and_batches(numbers: Numbers) -> None:
-    run, found = asyncio.get_running_loop().run_in_executor, []
+    run = asyncio.get_running_loop().run_in_executor
+    found = []
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
 
         async def handler(record: kraft.Record[str, int]) -> None:

@@ -145,7 +145,8 @@ async def test_cooperative_group_with_java(apache_bootstrap: str, name: str, tmp
         options=SHORT_LIVED,
     )
     async with kraft.connect(apache_bootstrap, group_protocol="classic", heartbeat_interval_ms=100) as k:
-        topic, events = k.topic(name), []
+        topic = k.topic(name)
+        events = []
         await topic.create(partitions=2)
         async with topic.read(group=name, **noting(events)) as leader:
             await leader.assigned()

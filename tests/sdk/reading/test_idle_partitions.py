@@ -26,7 +26,8 @@ SOME = 40
 
 async def lines_of(work: Awaitable[None]) -> int:
     """The lines of Python that this thread runs until the work is done."""
-    lines, former = count(), sys.gettrace()
+    lines = count()
+    former = sys.gettrace()
 
     def trace(*_: object) -> object:
         next(lines)
@@ -83,7 +84,8 @@ async def test_the_work_for_a_record_does_not_grow_with_the_partitions(
 
 @pytest.fixture
 def fetches(monkeypatch: pytest.MonkeyPatch) -> list[FetchRequest]:
-    sent, send = [], Connection._send
+    sent = []
+    send = Connection._send
 
     def noting(connection: Connection, key: ApiKey, version: int, request: object) -> object:
         if key is ApiKey.FETCH:

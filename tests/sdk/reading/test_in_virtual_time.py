@@ -31,7 +31,8 @@ async def filled(k: kraft.Client, name: str, partitions: int = 1) -> Numbers:
 async def test_hanging_handler_loses_its_partitions(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092", max_poll_interval_ms=8000) as k:
         for mode in MODES[1:]:
-            topic, lost = await filled(k, mode["group"]), []
+            topic = await filled(k, mode["group"])
+            lost = []
             async with topic.read(on_lost=lost.extend, **mode) as slow:
                 assert await take(slow, 3) == [0, 1, 2]
                 await sim.elapse(12)
@@ -93,7 +94,8 @@ async def test_missing_topic_is_awaited_with_backoff(sim: Simulation) -> None:
 async def test_pattern_drops_a_deleted_topic(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k:
         for number, mode in enumerate(MODES):
-            kept, gone = await filled(k, f"{number}-kept"), await filled(k, f"{number}-gone")
+            kept = await filled(k, f"{number}-kept")
+            gone = await filled(k, f"{number}-gone")
             async with k.read(re.compile(f"{number}-.*"), value=int, **mode) as records:
                 await take(records, 20)
                 await gone.delete()
@@ -148,7 +150,8 @@ async def test_close_does_not_wait_long_and_the_slow_record_is_committed(sim: Si
             await sim.elapse(12)
 
     async with kraft.connect("localhost:9092") as k:
-        topic, taken = await filled(k, "slow"), asyncio.Event()
+        topic = await filled(k, "slow")
+        taken = asyncio.Event()
         async with topic.read(group="slow") as records:
             looping = asyncio.create_task(loop())
             await taken.wait()

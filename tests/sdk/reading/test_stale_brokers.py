@@ -36,7 +36,8 @@ async def key_at_first_broker(k: kraft.Client, kind: CoordinatorType) -> tuple[s
 
 async def disconnect_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
     """Disconnect the broker that `k` asks for metadata. Returns a partition that this broker has led."""
-    topic, cluster = k.topic("t", value=int, key=str), k.runtime.cluster
+    topic = k.topic("t", value=int, key=str)
+    cluster = k.runtime.cluster
     await topic.create(partitions=3)
     for index in range(3):
         await topic.send(0, partition=index)
@@ -111,7 +112,8 @@ class GarblingLine:
     """A transport that blanks the group id "sums" in requests while `is_on` has an item."""
 
     def __init__(self, transport: Any, is_on: list[bool]) -> None:
-        self._transport, self._is_on = transport, is_on
+        self._transport = transport
+        self._is_on = is_on
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._transport, name)

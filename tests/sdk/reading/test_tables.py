@@ -224,7 +224,8 @@ async def test_handlers_warn_only_while_their_registry_is_away(sim: Simulation, 
         for outages in (1, 0):
             for source in (topic.read(), topic.queue(f"queue-{outages}")):
                 caplog.clear()
-                text.outages, seen = outages, []
+                text.outages = outages
+                seen = []
                 async with source.handle_in_background(seen.append):
                     await sim.until(seen.__len__)
                 assert ("waits for the schemas" in caplog.text) == bool(outages)

@@ -53,8 +53,10 @@ def added(kind: object, default: object) -> dict:
     return record(new=(kind, {"default": default}))
 
 
-MILLIS, MICROS = logical("long", "timestamp-millis"), logical("long", "timestamp-micros")
-DAY, CENTS = logical("int", "date"), logical("bytes", "decimal", precision=5, scale=2)
+MILLIS = logical("long", "timestamp-millis")
+MICROS = logical("long", "timestamp-micros")
+DAY = logical("int", "date")
+CENTS = logical("bytes", "decimal", precision=5, scale=2)
 
 
 def stored(small, schema: object, value: object) -> bytes:
@@ -179,7 +181,8 @@ async def test_resolution_to_a_derived_schema(small, library, writer, value, hin
 
 
 async def test_all_types_pass_a_resolution(small) -> None:
-    registry, value = kraft.SchemaRegistry(small.url), Everything([Order("ä", -LARGE)], parent=Everything([]))
+    registry = kraft.SchemaRegistry(small.url)
+    value = Everything([Order("ä", -LARGE)], parent=Everything([]))
     writer = avro_schema(Everything) | {"doc": "another schema"}
     data = await written(registry.avro(Everything, schema=writer), value)
     assert await read(registry.avro(Everything), data) == value

@@ -83,7 +83,8 @@ async def shown(contexts: ContextRegistry, topic: str, data: bytes) -> object:
 
 
 async def test_an_id_is_looked_up_in_the_context_of_the_subject(contexts) -> None:
-    registry, payment = kraft.SchemaRegistry(contexts.url), Payment("ann", "bob")
+    registry = kraft.SchemaRegistry(contexts.url)
+    payment = Payment("ann", "bob")
     other = await written(registry.avro(Swapped), Swapped("bob", "ann"), "other")
     european = registry.avro(Payment, subject=":.eu:payments-value")
     data = await written(european, payment)

@@ -69,10 +69,8 @@ async def test_a_wrong_value_is_refused_with_its_field(small, form: str, value, 
 
 @each_form
 async def test_readers_and_writers_of_two_versions_understand_each_other(registry, form: str) -> None:
-    newer, make = (
-        make_dataclass("Newer", [("id", str), ("cents", int), ("note", str, "-")]),
-        getattr(registry, form),
-    )
+    newer = make_dataclass("Newer", [("id", str), ("cents", int), ("note", str, "-")])
+    make = getattr(registry, form)
     assert await read(make(newer), await written(make(Order), Order("a", 1))) == newer("a", 1, "-")
     assert await read(make(Order), await written(make(newer), newer("a", 1, "b"))) == Order("a", 1)
 
@@ -145,7 +143,8 @@ async def test_a_protobuf_message_follows_its_indexes(registry, name: str, field
 
 async def test_protobuf_editions_need_their_text(small) -> None:
     text = 'edition = "2023"; message A {}'
-    kind, registry = message_class("A", {"a.proto": text}), kraft.SchemaRegistry(small.url)
+    kind = message_class("A", {"a.proto": text})
+    registry = kraft.SchemaRegistry(small.url)
     with pytest.raises(kraft.UsageError, match="schema="):
         await written(registry.protobuf(kind), kind())
     await written(registry.protobuf(kind, schema=text), kind())
@@ -232,7 +231,9 @@ async def test_a_message_from_a_file_without_the_readers_type_is_read_with_a_war
     def kind(name: str):
         return message_class(name, {f"{name}.proto": f'syntax = "proto3"; message {name} {{ int32 n = 1; }}'})
 
-    registry, refund, payment = kraft.SchemaRegistry(small.url), kind("Refund"), kind("Payment")
+    registry = kraft.SchemaRegistry(small.url)
+    refund = kind("Refund")
+    payment = kind("Payment")
     data = await written(registry.protobuf(refund), refund(n=1))
     assert await read(registry.protobuf(refund), data) == refund(n=1)
     assert not caplog.text

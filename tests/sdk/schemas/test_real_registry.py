@@ -57,7 +57,8 @@ def versions(form: str) -> list[type]:
 @pytest.mark.parametrize("form", ["avro", "protobuf", "json_schema"])
 async def test_evolution_is_checked_before_anything_is_sent(registry, bootstrap, name, form) -> None:
     first, second, broken = versions(form)
-    make, key = getattr(registry, form), registry.avro(str)
+    make = getattr(registry, form)
+    key = registry.avro(str)
     async with asyncio.timeout(120), kraft.connect(bootstrap) as k:
         await k.topic(name).create(partitions=1)
         await k.topic(name, key=key, value=make(first, compatibility="BACKWARD")).send(first(id="a"), key="k")
@@ -73,7 +74,8 @@ async def test_evolution_is_checked_before_anything_is_sent(registry, bootstrap,
 
 @pytest.mark.parametrize("form", ["avro", "protobuf", "json_schema"])
 async def test_without_auto_register_the_subject_must_have_the_schema(registry, name, form) -> None:
-    kind, make = versions(form)[0], getattr(registry, form)
+    kind = versions(form)[0]
+    make = getattr(registry, form)
     careful = make(kind, subject=f"{name}/shared", auto_register=False)
     with pytest.raises(kraft.RegistryError, match="does not have this schema"):
         await written(careful, kind(id="a"))

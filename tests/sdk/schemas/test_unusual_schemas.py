@@ -110,7 +110,9 @@ async def test_a_schema_has_the_names_that_its_model_asks_for(registry, form: st
         field = pydantic.Field(serialization_alias="orderId")
         return pydantic.create_model("Sale", __config__=pydantic.ConfigDict(**config), order_id=(int, field))
 
-    make, former, sale = getattr(registry, form), model(), model(serialize_by_alias=True)
+    make = getattr(registry, form)
+    former = model()
+    sale = model(serialize_by_alias=True)
     assert await read(make(sale), await written(make(former), former(order_id=6))) == sale(order_id=6)
     assert await read(make(sale), await written(make(sale), sale(order_id=7))) == sale(order_id=7)
     assert avro_schema(sale)["fields"] == [{"name": "orderId", "type": "long", "aliases": ["order_id"]}]

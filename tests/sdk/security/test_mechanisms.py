@@ -61,7 +61,9 @@ class Issuer:
     """Issues tokens that last 100 seconds, on its own clock."""
 
     def __init__(self) -> None:
-        self.now, self.issued, self.down = 0, 0, False
+        self.now = 0
+        self.issued = 0
+        self.down = False
         self.login = TokenLogin(self.token, clock=lambda: self.now)
 
     async def token(self) -> str:
@@ -83,7 +85,8 @@ async def test_connections_share_a_token_for_most_of_its_lifetime() -> None:
 async def test_a_valid_token_bridges_an_outage_of_its_issuer() -> None:
     issuer = Issuer()
     first = await messages(issuer.login, b"")
-    issuer.now, issuer.down = 99, True
+    issuer.now = 99
+    issuer.down = True
     assert await messages(issuer.login, b"") == first
     issuer.now = 100
     with pytest.raises(SecurityError, match="no issuer"):

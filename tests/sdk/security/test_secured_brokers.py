@@ -190,7 +190,8 @@ async def test_a_stream_of_records_survives_re_authentications(connect, name: st
         topic = k.topic(name, value=int)
         await topic.create(partitions=1)
         async with asyncio.timeout(60), topic.read(group=name) as records:
-            sent, until = 0, time.monotonic() + 2 * SESSION_SECONDS
+            sent = 0
+            until = time.monotonic() + 2 * SESSION_SECONDS
             while time.monotonic() < until:
                 await topic.send(sent)
                 assert (await anext(records)).value == sent
@@ -250,7 +251,8 @@ async def test_a_denial_by_an_acl_is_explained(connect, name: str) -> None:
             await tx.send(allowed, b"a")
 
     async with asyncio.timeout(60), connect("SASL_SSL", {**LOGIN, "transactional_id": FORBIDDEN}) as k:
-        allowed, forbidden = k.topic(name), k.topic(FORBIDDEN)
+        allowed = k.topic(name)
+        forbidden = k.topic(FORBIDDEN)
         await allowed.create()
         for resource, attempt in (
             ("TOPIC", forbidden.partitions),

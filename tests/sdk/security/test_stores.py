@@ -28,7 +28,8 @@ def shake_hands(settings, host: str = "127.0.0.1") -> None:
     server.load_verify_locations("ca.pem")
     server.load_cert_chain("broker-with-key.pem")
     server.verify_mode = ssl.CERT_REQUIRED
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    up = ssl.MemoryBIO()
+    down = ssl.MemoryBIO()
     sides = [client.wrap_bio(down, up, server_hostname=host), server.wrap_bio(up, down, server_side=True)]
     for side in sides * 3:
         with contextlib.suppress(ssl.SSLWantReadError):

@@ -71,10 +71,8 @@ def test_a_derived_json_schema_admits_records_with_and_without_them(extra: str) 
 
 @pytest.mark.parametrize("is_open", [True, False])
 def test_the_users_json_schema_decides(is_open: bool) -> None:
-    value, schema = (
-        order("ignore"),
-        {"properties": {"lines": {}, "gift": {}}, "additionalProperties": is_open},
-    )
+    value = order("ignore")
+    schema = {"properties": {"lines": {}, "gift": {}}, "additionalProperties": is_open}
     assert ("total" in json.loads(JsonSchemaFormat(type(value), json.dumps(schema)).encode(value))) == is_open
 
 

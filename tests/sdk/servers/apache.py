@@ -38,8 +38,10 @@ BROKER_SETTINGS = {
     "group.share.assignment.interval.ms": "0",
     "group.share.min.record.lock.duration.ms": "1000",
 }
-USER, PASSWORD = "alice", "alice-secret"
-ODD_USER, ODD_PASSWORD = "a=b,c", 'pä ß"ª'
+USER = "alice"
+PASSWORD = "alice-secret"
+ODD_USER = "a=b,c"
+ODD_PASSWORD = 'pä ß"ª'
 """A SCRAM user whose name needs escapes, and whose password SASLprep would change."""
 FORBIDDEN = "forbidden"
 """The topic, group and transactional id that ACLs deny to every user with a login."""
@@ -77,8 +79,10 @@ class ApacheKafka(msgspec.Struct, frozen=True):
 @contextlib.asynccontextmanager
 async def running_kafka(directory: Path, release: int = 4) -> AsyncIterator[ApacheKafka]:
     """Run Apache Kafka 4 or 3, or Apache Kafka 2 with ZooKeeper."""
-    jars, addresses = await jars_of(release), reserve_addresses()
-    listeners, settings = listeners_at(addresses), common_settings(directory / "certificates")
+    jars = await jars_of(release)
+    addresses = reserve_addresses()
+    listeners = listeners_at(addresses)
+    settings = common_settings(directory / "certificates")
     async with contextlib.AsyncExitStack() as stack:
         if release == 2:
             keeper = await stack.enter_async_context(zookeeper(jars, directory))
@@ -157,7 +161,8 @@ def security_settings(certificates: Path) -> dict[str, str]:
 
 @contextlib.asynccontextmanager
 async def zookeeper(jars: Path, directory: Path) -> AsyncIterator[str]:
-    port, home = reserve_port(), directory / "zookeeper"
+    port = reserve_port()
+    home = directory / "zookeeper"
     settings = {
         "dataDir": str(home),
         "clientPortAddress": "127.0.0.1",
@@ -184,7 +189,11 @@ async def prepare(bootstrap: str) -> None:
     options = ClusterOptions(connect_timeout=60, metadata_timeout=60)
     async with asyncio.timeout(120), ClusterClient(bootstrap, options) as cluster:
         await Coordinator(cluster, CoordinatorType.GROUP, "first").connection()
-        topic, group, transactional_id, every_operation, deny = 2, 3, 5, 2, 2
+        topic = 2
+        group = 3
+        transactional_id = 5
+        every_operation = 2
+        deny = 2
         denial = {"principal": "User:*", "host": "*", "operation": every_operation, "permission_type": deny}
         acls = [
             CreateAclsRequest.AclCreation(kind, FORBIDDEN, **denial)

@@ -47,8 +47,10 @@ _JVM = ("-Xmx1g", *SHORT_LIVED, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
 @contextlib.asynccontextmanager
 async def running_cluster(directory: Path, release: int = 4) -> AsyncIterator[ApacheKafka]:
     """Run Apache Kafka 3 or 4, and yield the addresses of the first broker."""
-    jars, home = await jars_of(release), directory / "cluster"
-    first, *others = addresses = [reserve_addresses() for _ in BROKER_IDS]
+    jars = await jars_of(release)
+    home = directory / "cluster"
+    addresses = [reserve_addresses() for _ in BROKER_IDS]
+    first, *others = addresses
     shared = common_settings(home / "certificates") | _SETTINGS
     shared |= apache_kafka.quorum_settings(listeners_at(first))
     files = []

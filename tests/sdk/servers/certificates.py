@@ -17,7 +17,8 @@ def write_certificates(directory: Path) -> None:
 
     Certificates are valid for 127.0.0.1, and not for localhost. `other-ca.pem` signs for the stranger.
     """
-    ours, other = trustme.CA(), trustme.CA()
+    ours = trustme.CA()
+    other = trustme.CA()
     locked = serialization.BestAvailableEncryption(KEY_PASSWORD.encode())
     root = x509.load_pem_x509_certificate(ours.cert_pem.bytes())
     files = {

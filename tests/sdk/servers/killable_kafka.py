@@ -36,7 +36,8 @@ class KillableKafka:
 @contextlib.asynccontextmanager
 async def killable_kafka(directory: Path, release: int) -> AsyncIterator[KillableKafka]:
     """Run Apache Kafka 3 or 4."""
-    jars, bootstrap = await jars_of(release), f"127.0.0.1:{reserve_port()}"
+    jars = await jars_of(release)
+    bootstrap = f"127.0.0.1:{reserve_port()}"
     settings = apache_kafka.single_broker_settings(directory / "data") | BROKER_SETTINGS | _SETTINGS
     settings |= apache_kafka.quorum_settings(f"PLAINTEXT://{bootstrap}")
     properties = apache_kafka.write_properties(directory, settings)

@@ -19,7 +19,8 @@ async def registry_jars() -> Path:
 @contextlib.asynccontextmanager
 async def running_registry(directory: Path) -> AsyncIterator[str]:
     """Run the registry, and yield the address of its Confluent-compatible API."""
-    runner, port = await registry_jars() / "quarkus-run.jar", reserve_port()
+    runner = await registry_jars() / "quarkus-run.jar"
+    port = reserve_port()
     options = [
         "-Xmx384m",
         *SHORT_LIVED,

@@ -65,7 +65,8 @@ def patched_first() -> None:
             records.close()
             return record.value
 
-    seen, joined = Queue(), Queue()
+    seen = Queue()
+    joined = Queue()
     numbers.create(partitions=1)
     waiting = gevent.spawn(first)
     joined.get(timeout=40)
@@ -104,7 +105,9 @@ def only_greenlets_write_logs() -> None:
         def emit(self, record: logging.LogRecord) -> None:
             hubs.add(gevent.get_hub())
 
-    hubs, logger, handler = set(), logging.getLogger("kraft"), Hubs()
+    hubs = set()
+    logger = logging.getLogger("kraft")
+    handler = Hubs()
     logger.addHandler(handler)
     logger.setLevel(logging.INFO)
     with kraft.sync.connect(BOOTSTRAP):
@@ -116,7 +119,8 @@ def only_greenlets_write_logs() -> None:
 
 def patched_but_threads() -> None:
     """The first client starts during a test's patch of logging, and its relay outlasts that patch."""
-    handle, logging.Logger.handle = logging.Logger.handle, lambda *_: None
+    handle = logging.Logger.handle
+    logging.Logger.handle = lambda *_: None
     kraft.sync.connect(BOOTSTRAP).close()
     logging.Logger.handle = handle
     patched_first()

@@ -21,7 +21,9 @@ def until_three(record: kraft.Record) -> None:
 async def test_a_started_record_is_finished_and_committed(
     bootstrap: str, numbers: kraft.Topic, name: str, ending: str
 ) -> None:
-    started, may_finish, seen = asyncio.Event(), asyncio.Event(), []
+    started = asyncio.Event()
+    may_finish = asyncio.Event()
+    seen = []
 
     async def slow(record: kraft.Record) -> None:
         started.set()
@@ -102,7 +104,8 @@ async def test_a_handler_may_close_itself(numbers: kraft.Topic, name: str) -> No
 
 
 async def test_a_synchronous_handler_runs_without_a_block(bootstrap: str, numbers: kraft.Topic) -> None:
-    seen, deaths = SimpleQueue(), SimpleQueue()
+    seen = SimpleQueue()
+    deaths = SimpleQueue()
     with kraft.sync.connect(bootstrap) as k:
         topic = k.topic(numbers.name, value=int)
         collecting = topic.read(group=topic.name).handle_in_background(seen.put)
@@ -130,7 +133,9 @@ def start(topic: Any, way: str, work: Callable[[kraft.Record], object], **option
 async def test_the_other_handlers_finish_their_record_and_report_their_death(
     k: kraft.Client, numbers: kraft.Topic, way: str
 ) -> None:
-    started, may_finish, deaths = asyncio.Event(), asyncio.Event(), asyncio.Queue()
+    started = asyncio.Event()
+    may_finish = asyncio.Event()
+    deaths = asyncio.Queue()
 
     async def slow(_: kraft.Record) -> None:
         started.set()

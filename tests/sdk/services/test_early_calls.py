@@ -34,7 +34,8 @@ async def test_calls_before_the_opening_name_the_right_block(bootstrap: str, num
 async def test_a_close_before_the_opening_is_not_lost(
     numbers: kraft.Topic, way: str, has_group: bool
 ) -> None:
-    reader, seen = numbers.read(group=numbers.name if has_group else None), []
+    reader = numbers.read(group=numbers.name if has_group else None)
+    seen = []
     await reader.close()  # as by a SIGTERM during the start
     async with asyncio.timeout(PATIENCE), reader as records:
         if way == "handle":

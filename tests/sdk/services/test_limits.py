@@ -97,7 +97,8 @@ async def test_calls_follow_their_settings_without_a_broker(sim: Any) -> None:
     limits = {"default_api_timeout_ms": 2000, "close_timeout_ms": 3000, "max_poll_interval_ms": 20_000}
     k = await kraft.connect("localhost:9092", **limits)
     numbers = await filled(k)
-    records, late = await numbers.read(group="g").open(), await numbers.read(group="late").open()
+    records = await numbers.read(group="g").open()
+    late = await numbers.read(group="late").open()
     await anext(records)
     kill(sim, k)
     for call, kind, seconds in [
@@ -199,7 +200,8 @@ async def test_a_lazy_service_starts_before_its_broker(sim: Any) -> None:
         machine = broker(sim, k)
     machine.crash(power_lost=False)
     seen: list[kraft.Record] = []
-    k, start = kraft.connect("localhost:9092", lazy=True, max_block_ms=1000), sim.now
+    k = kraft.connect("localhost:9092", lazy=True, max_block_ms=1000)
+    start = sim.now
     async with k, k.topic("numbers").read(group="g").handle_in_background(seen.append) as handler:
         assert sim.now - start < 0.01
         await sim.elapse(5)

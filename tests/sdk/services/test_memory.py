@@ -15,7 +15,9 @@ from tests.waiting import PATIENCE
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("backlog")]
 
 MIB = 1024 * 1024
-PARTITIONS, COUNT, SIZE = 24, 80, 100_000
+PARTITIONS = 24
+COUNT = 80
+SIZE = 100_000
 
 
 @pytest.fixture(
@@ -40,7 +42,8 @@ async def test_a_compressed_backlog_stays_within_the_limit(
     kraft_bootstrap: str, backlog: tuple[str, int], way: str
 ) -> None:
     name, batch_size = backlog
-    partitions, has_all = set(), asyncio.Event()
+    partitions = set()
+    has_all = asyncio.Event()
 
     async def hang(record: kraft.Record) -> None:
         partitions.add(record.partition)

@@ -38,7 +38,8 @@ async def until_sigterm(loop: Awaitable[None], stop: Callable[[], Awaitable[None
 async def serve(sim: Simulation, service: Callable[[], Awaitable[None]]) -> list[int]:
     """Let a service work through the numbers, and return its ledger."""
     async with connect() as k:
-        numbers, ledger = k.topic("numbers", value=int), k.topic("ledger", value=int)
+        numbers = k.topic("numbers", value=int)
+        ledger = k.topic("ledger", value=int)
         await numbers.create(partitions=2)
         await ledger.create(partitions=1)
         await numbers.send_many(range(1, COUNT + 1), key=lambda number: number)

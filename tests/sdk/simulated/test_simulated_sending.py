@@ -19,7 +19,8 @@ pytestmark = pytest.mark.cluster
 
 @simulated(histories=HISTORIES, faults=ALL_FAULTS - {"service-crash"})
 async def test_cancelled_tasks_lose_and_double_nothing(sim: Simulation) -> None:
-    counter, promised = itertools.count(), set()
+    counter = itertools.count()
+    promised = set()
 
     async def sender() -> None:
         accepted = set()
@@ -109,7 +110,8 @@ async def test_split_batches_tell_each_sender_the_truth(sim: Simulation) -> None
 async def test_an_idle_connection_is_replaced(sim: Simulation) -> None:
     for limit in (2000, 0, -1):
         async with connect(connections_max_idle_ms=limit) as k:
-            topic, cluster = k.topic("numbers"), k.runtime.cluster
+            topic = k.topic("numbers")
+            cluster = k.runtime.cluster
             await topic.create(exist_ok=True)
             first = await cluster.connection(*cluster.brokers)
             for pause in (1.5, 1.5, 2.5):
@@ -122,7 +124,9 @@ async def test_an_idle_connection_is_replaced(sim: Simulation) -> None:
 async def narrow_uplink(k: kraft.Client, pause: float) -> Connection:
     """Let the connection to the only broker carry one request every `pause` seconds."""
     connection = await k.runtime.cluster.connection(*k.runtime.cluster.brokers)
-    loop, write, free_at = asyncio.get_running_loop(), connection._transport.write, 0.0
+    loop = asyncio.get_running_loop()
+    write = connection._transport.write
+    free_at = 0.0
 
     def write_later(data: bytes) -> None:
         nonlocal free_at

@@ -37,7 +37,8 @@ def warned() -> Iterator[Warned]:
         lines.clear()
         return text
 
-    collector, loggers = Collector(logging.WARNING), ("kraft.sdk", "kraft.client")
+    collector = Collector(logging.WARNING)
+    loggers = ("kraft.sdk", "kraft.client")
     for each in loggers:
         logging.getLogger(each).addHandler(collector)
     yield take
@@ -56,7 +57,8 @@ async def filled(k: kraft.Client, name: str, count: int = 3) -> kraft.Topic:
 async def test_a_healthy_program_gets_no_warning(sim: Simulation, warned: Warned) -> None:
     seen: list[int] = []
     async with kraft.connect(ADDRESS) as k:
-        orders, invoices = await filled(k, "orders"), await filled(k, "invoices", 0)
+        orders = await filled(k, "orders")
+        invoices = await filled(k, "invoices", 0)
         reader = orders.read(group="reader", dead_letter="failed", retries=1)
         async with (
             orders.table() as table,

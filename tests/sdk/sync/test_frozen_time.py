@@ -25,7 +25,8 @@ class Visit:
     ids=["freezegun", "time-machine"],
 )
 def test_a_background_handler_outlasts_a_freeze(bootstrap: str, name: str, freeze) -> None:
-    handled, moment = Queue(), datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
+    handled = Queue()
+    moment = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
     with kraft.sync.connect(bootstrap, fetch_max_wait_ms=20) as k:
         k.topic(name).create(config={"retention.ms": "-1"})
         with k.topic(name, value=Visit).read(group=name).handle_in_background(handled.put):

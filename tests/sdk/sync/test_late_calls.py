@@ -14,7 +14,8 @@ from kraft.sync.threads import ClientLoop
 
 def test_a_call_in_the_last_pass_of_the_loop_leaves_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
     thread = LoopThread(kraft.connect("127.0.0.1:1").runtime)  # never connects
-    post, posted = thread._post, threading.Event()
+    post = thread._post
+    posted = threading.Event()
     calls: list[Future[int]] = []
 
     def noting_post(callback: Callable[[], object]) -> bool:

@@ -136,7 +136,8 @@ def test_a_callback_cannot_close_its_client(k: kraft.sync.Client, numbers: Numbe
 
 def test_another_thread_ends_the_iteration(k: kraft.sync.Client, numbers: Numbers) -> None:
     with ThreadPoolExecutor(2) as threads, numbers.read() as records, numbers.read() as others:
-        reading, interrupted = threads.submit(list, records), threads.submit(list, others.batches())
+        reading = threads.submit(list, records)
+        interrupted = threads.submit(list, others.batches())
         records.close()
         reading.result(30)
         k.close()
@@ -147,7 +148,8 @@ def test_another_thread_ends_the_iteration(k: kraft.sync.Client, numbers: Number
 
 
 def test_handlers_run_on_threads(k: kraft.sync.Client, numbers: Numbers, name: str) -> None:
-    both_keys, seen = threading.Barrier(2, timeout=30), []
+    both_keys = threading.Barrier(2, timeout=30)
+    seen = []
 
     def handle(record: kraft.Record[int, int]) -> None:
         if record.value < 2:
@@ -176,7 +178,9 @@ def test_a_handler_may_close_its_reader_and_must_not_be_async(numbers: Numbers) 
 
 
 async def test_a_cancelled_handler_ends_only_with_its_thread_or_its_client() -> None:
-    workers, released, hanging = WorkerThreads(), threading.Event(), threading.Event()
+    workers = WorkerThreads()
+    released = threading.Event()
+    hanging = threading.Event()
     slow, hung = (asyncio.create_task(workers.run(each.wait, 30)) for each in (released, hanging))
     for _ in range(5):
         await asyncio.sleep(0)
@@ -242,8 +246,10 @@ def test_a_signal_handler_closes_a_handling_reader_with_a_callback(numbers: Numb
             interrupted.set()
             records.close()
 
-    reading, revoking = threading.get_ident(), []
-    once, interrupted = threading.Lock(), threading.Event()
+    reading = threading.get_ident()
+    revoking = []
+    once = threading.Lock()
+    interrupted = threading.Event()
     before = signal.signal(signal.SIGUSR1, close)
     try:
         with numbers.read(group=name, on_revoked=lambda _: revoking.append(threading.get_ident())) as records:

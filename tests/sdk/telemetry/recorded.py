@@ -17,7 +17,8 @@ class Recorded:
     """The spans and metrics of the clients that connect with `telemetry`."""
 
     def __init__(self) -> None:
-        self._exporter, self._reader = InMemorySpanExporter(), InMemoryMetricReader()
+        self._exporter = InMemorySpanExporter()
+        self._reader = InMemoryMetricReader()
         traces = TracerProvider(shutdown_on_exit=False)
         traces.add_span_processor(SimpleSpanProcessor(self._exporter))
         metrics = MeterProvider([self._reader], shutdown_on_exit=False)

@@ -13,7 +13,8 @@ from kraft.testing import Simulation, simulated
 from tests.sdk.telemetry.recorded import Recorded
 from tests.waiting import until
 
-TOPIC, OPERATION = "messaging.destination.name", "messaging.operation.name"
+TOPIC = "messaging.destination.name"
+OPERATION = "messaging.operation.name"
 
 
 async def test_records_attempts_and_dead_letters_are_counted(orders, name, recorded) -> None:
@@ -22,7 +23,8 @@ async def test_records_attempts_and_dead_letters_are_counted(orders, name, recor
     await orders.send_many([2, 3])
     async with orders.read(group=name, retries=2, backoff=0, dead_letter=f"{name}.failed") as records:
         await records.handle(lambda record: 1 / record.value, until_end=True)
-    of_group, failed = {"messaging.consumer.group.name": name}, {"error.type": "ZeroDivisionError"}
+    of_group = {"messaging.consumer.group.name": name}
+    failed = {"error.type": "ZeroDivisionError"}
     assert recorded.total("messaging.client.sent.messages", {TOPIC: name}) == 4
     assert recorded.total("messaging.client.sent.messages", {TOPIC: f"{name}.failed"}) >= 1
     assert recorded.total("messaging.client.consumed.messages", of_group) == 4
@@ -67,7 +69,8 @@ async def test_the_lag_of_a_stuck_reader_grows(sim: Simulation) -> None:
         if record.value == 2:
             await gate.wait()
 
-    recorded, gate = Recorded(), asyncio.Event()
+    recorded = Recorded()
+    gate = asyncio.Event()
     settings = {"telemetry": recorded.telemetry, "buffer_memory": 3000, "max_poll_records": 1}
     async with kraft.connect("localhost:9092", **settings) as k:
         orders = k.topic("orders", value=int)

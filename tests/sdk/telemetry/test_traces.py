@@ -69,7 +69,8 @@ async def test_a_trace_passes_a_delay_retries_a_dead_letter_and_a_replay(k, orde
         await anext(records)
         with records.traced(await anext(records)):
             pass
-    *failures, replayed = attempts = recorded.spans(f"process {name}")
+    attempts = recorded.spans(f"process {name}")
+    *failures, replayed = attempts
     origin = ["checkout", f"schedule {name}", f"process {name}"]
     assert [recorded.ancestry(each) for each in attempts] == [origin] * 3
     assert [(each.attributes["kraft.attempt"], each.attributes["error.type"]) for each in failures] == [
@@ -151,9 +152,11 @@ async def test_batches_and_polls_link_to_their_senders(orders, name, recorded) -
         await records.handle_batches(len, until_end=True)
     async for _ in orders.read(until_end=True).batches():
         pass
-    many, _ = sent = recorded.spans(f"send {name}")
+    sent = recorded.spans(f"send {name}")
+    many, _ = sent
     assert many.attributes["messaging.batch.message_count"] == 3
-    (polled,), handled = recorded.spans(f"poll {name}"), recorded.spans(f"process {name}")
+    (polled,) = recorded.spans(f"poll {name}")
+    handled = recorded.spans(f"process {name}")
     assert {each.context.span_id for each in polled.links} == {each.context.span_id for each in sent}
     assert polled.attributes["messaging.operation.type"] == "receive"
     assert [(each.parent, each.links[0].context.span_id) for each in handled] == [
@@ -165,7 +168,8 @@ async def test_a_given_context_stays_and_a_malformed_context_is_replaced(orders,
     await orders.send(1, headers={"traceparent": FOREIGN})
     await orders.send(2, headers=[("traceparent", b"\xff"), ("tracestate", None)])
     async with orders.read() as records:
-        given, malformed = await anext(records), await anext(records)
+        given = await anext(records)
+        malformed = await anext(records)
     linked, own = recorded.spans(f"send {name}")
     assert list(given.headers) == [("traceparent", FOREIGN.encode())]
     assert (linked.kind, linked.links[0].context.span_id) == (SpanKind.CLIENT, 0xB7AD6B7169203331)

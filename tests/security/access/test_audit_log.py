@@ -34,9 +34,12 @@ from metadata.configs.acl_keys import STANDARD_AUTHORIZER
 from metadata.image import EMPTY_IMAGE, TopicsImage
 from tests.security.access.guarded import rule
 
-DENIED, ALLOWED = Verdict(False, Reason.NO_GRANT), Verdict(True, Reason.SUPER_USER)
+DENIED = Verdict(False, Reason.NO_GRANT)
+ALLOWED = Verdict(True, Reason.SUPER_USER)
 DEFAULT = ("logins", "denials", "changes")
-READ, WRITE, TOPIC = AclOperation.READ, AclOperation.WRITE, ResourceType.TOPIC
+READ = AclOperation.READ
+WRITE = AclOperation.WRITE
+TOPIC = ResourceType.TOPIC
 
 
 @pytest.fixture(autouse=True)
@@ -113,7 +116,8 @@ class Connection:
 
     def answers(self, topic: str = "t") -> set[bool]:
         """The answers of all ways to ask, the cached ways last."""
-        rights, request = self.rights, self.request
+        rights = self.rights
+        request = self.request
         cached = [rights.has_written(self.session, topic), rights.was_allowed(request, WRITE, TOPIC, topic)]
         decided = {
             rights.allows(request, WRITE, TOPIC, topic),

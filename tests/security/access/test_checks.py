@@ -140,7 +140,8 @@ def test_a_revocation_reaches_a_waiting_fetch_and_its_session(
 
 
 def test_a_fetch_session_belongs_to_its_principal(node: GuardedNode, topics: tuple[str, str]) -> None:
-    owner, stranger = node.connect("admin"), node.connect("stranger")
+    owner = node.connect("admin")
+    stranger = node.connect("stranger")
     session = owner.fetch((topics[0], 0, 0), session=(0, 0)).session_id
     guessed = stranger.fetch(session=(session, 1))
     assert (guessed.error_code, guessed.results) == (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, [])

@@ -72,7 +72,8 @@ class Sponsored:
     """A queue whose dead letter topic was named by a user who may configure the group."""
 
     def __init__(self, node: GuardedNode) -> None:
-        self.node, self.queue = node, Queue(node.admin).start_at(0)
+        self.node = node
+        self.queue = Queue(node.admin).start_at(0)
         self.dead_letter_topic = f"dlq.{self.queue.topic}"
         self.user, wire = node.user(("ALTER_CONFIGS", "GROUP", self.queue.group))
         configure(wire, self.queue.group, errors_deadletterqueue_topic_name=self.dead_letter_topic)
@@ -166,7 +167,8 @@ def test_a_group_without_a_sponsor_keeps_its_dead_letters(tmp_path: Path) -> Non
 def test_a_dead_letter_holds_retention_only_by_the_right_to_change_it(
     node: GuardedNode, may_hold: bool
 ) -> None:
-    scene, admin = Sponsored(node), node.admin
+    scene = Sponsored(node)
+    admin = node.admin
     scene.grant("READ", scene.queue.topic)
     scene.grant("WRITE", scene.dead_letter_topic)
     if may_hold:
@@ -292,7 +294,8 @@ def origin(topic: str, prefix: str = "kraft.failure.") -> list[tuple[str, bytes]
 
 def test_the_headers_of_a_task_do_not_steer_its_replay(node: GuardedNode) -> None:
     with operator(node) as k:
-        jobs, other = k.topic("jobs"), k.topic("jobs-other")
+        jobs = k.topic("jobs")
+        other = k.topic("jobs-other")
         jobs.create(partitions=1)
         other.create(partitions=1)
         jobs.send(b"task", headers=origin(other.name))
@@ -307,7 +310,8 @@ def test_the_headers_of_a_task_do_not_steer_its_replay(node: GuardedNode) -> Non
     ("pattern", "prefix"), [("{}.failed", "kraft.failure."), ("dlq.{}", "__dlq.errors.")]
 )
 def test_a_made_up_dead_letter_does_not_steer_a_replay(node: GuardedNode, pattern: str, prefix: str) -> None:
-    own, foreign = Queue(node.admin).start_at(0), Queue(node.admin)
+    own = Queue(node.admin).start_at(0)
+    foreign = Queue(node.admin)
     with operator(node) as k:
         dead_letter_topic = k.topic(pattern.format(own.topic))
         dead_letter_topic.create(partitions=1)
@@ -321,7 +325,8 @@ def test_a_made_up_dead_letter_does_not_steer_a_replay(node: GuardedNode, patter
 
 def test_dead_letters_return_to_the_topic_after_which_their_topic_is_named(node: GuardedNode) -> None:
     with operator(node) as k:
-        orders, dead_letter_topic = k.topic("eu.orders"), k.topic("eu.orders.failed")
+        orders = k.topic("eu.orders")
+        dead_letter_topic = k.topic("eu.orders.failed")
         orders.create(partitions=1)
         dead_letter_topic.create(partitions=1)
         dead_letter_topic.send(b"failed", headers=origin(orders.name))

@@ -73,9 +73,11 @@ def sample(make: Any, names: Names) -> Any:
     }
     values = {}
     for field, hint in get_type_hints(make).items():
-        is_list, inner = False, hint
+        is_list = False
+        inner = hint
         while get_args(inner):
-            is_list, inner = is_list or get_origin(inner) is list, get_args(inner)[0]
+            is_list = is_list or get_origin(inner) is list
+            inner = get_args(inner)[0]
         if is_list and issubclass(inner, msgspec.Struct):
             values[field] = [sample(inner, names)]
         elif field in by_field:
@@ -98,7 +100,10 @@ def versions(api: Api) -> range:
 @pytest.fixture(scope="module")
 def hidden(shared_node: GuardedNode) -> Names:
     """A topic with a record, a group with an offset, and an open transaction that has the topic."""
-    admin, topic, group, transaction = shared_node.admin, "hidden-t", "hidden-g", "hidden-x"
+    admin = shared_node.admin
+    topic = "hidden-t"
+    group = "hidden-g"
+    transaction = "hidden-x"
     create_topics(admin, topic)
     assert admin.produce(topic, BATCH).error_code == 0
     offsets = [{"name": topic, "partitions": [{"committed_offset": 1}]}]
@@ -127,7 +132,8 @@ def test_only_the_known_requests_are_open() -> None:
 def test_a_stranger_is_refused_and_cannot_tell_what_exists(
     node: GuardedNode, hidden: Names, api: Api
 ) -> None:
-    stranger, make = node.connect("stranger"), request_class(api.key)
+    stranger = node.connect("stranger")
+    make = request_class(api.key)
     missing = Names("absent-t", hidden.topic_id, "absent-g", "absent-x")
     for version in versions(api):
         frame, response = exchange(stranger, api, version, sample(make, hidden))
@@ -147,7 +153,9 @@ def test_rights_on_a_group_and_a_transaction_open_no_topic(
     create_acls(
         node.admin, rule("insider", "ALL", "GROUP", "*"), rule("insider", "ALL", "TRANSACTIONAL_ID", "*")
     )
-    insider, version, own = node.connect("insider"), api.max_version, f"own-{api.name}"
+    insider = node.connect("insider")
+    version = api.max_version
+    own = f"own-{api.name}"
     offsets = [{"name": hidden.topic, "partitions": [{"committed_offset": 1}]}]
     if api.subject == "share_groups":
         assert codes_of(node.admin.call(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id=own)) == {0}
@@ -156,7 +164,8 @@ def test_rights_on_a_group_and_a_transaction_open_no_topic(
     message = sample(request_class(api.key), Names(hidden.topic, hidden.topic_id, own, own))
     if api.key in (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE):  # topics are checked inside a share session
         assert codes_of(insider.call(ApiKey.SHARE_FETCH, 2, group_id=own, member_id="m")) == {0}
-        message.member_id, message.share_session_epoch = "m", 1
+        message.member_id = "m"
+        message.share_session_epoch = 1
         message.topics[0].partitions[0].acknowledgement_batches[0].acknowledge_types = [1]
     sent = encode_request(api.key, version, 1, message, "test")
     if api.key is not ApiKey.JOIN_GROUP and (b"hidden-t" in sent or hidden.topic_id.bytes in sent):
@@ -173,7 +182,8 @@ def test_rights_on_a_group_and_a_transaction_open_no_topic(
 def test_a_request_for_everything_shows_a_stranger_nothing(
     node: GuardedNode, hidden: Names, api: Api
 ) -> None:
-    stranger, make = node.connect("stranger"), request_class(api.key)
+    stranger = node.connect("stranger")
+    make = request_class(api.key)
     nullable = {name: None for name, hint in get_type_hints(make).items() if type(None) in get_args(hint)}
     for values in ({}, {name: None for name in nullable if name in ("topics", "users", "topic_partitions")}):
         message = make(**values, **({"acks": 1} if api.key is ApiKey.PRODUCE else {}))
@@ -203,7 +213,8 @@ def test_a_discard_of_damaged_records_needs_delete_on_the_topic_too(node: Guarde
         _, wire = node.user(*rights)
         return wire.call(ApiKey.PRIVATE_CALL, 0, name=DISCARD_DAMAGE.name, argument=argument).error_code
 
-    alter, delete = ("ALTER", "CLUSTER"), ("DELETE", "TOPIC", "paid")
+    alter = ("ALTER", "CLUSTER")
+    delete = ("DELETE", "TOPIC", "paid")
     assert [outcome(delete), outcome(alter), outcome(alter, delete)] == [
         CLUSTER_DENIED,
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,

@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 from kraft.system.parent_exit import die_with_parent
 
-REALM, TRUSTED = "SHOP.TEST", "PARTNER.TEST"
+REALM = "SHOP.TEST"
+TRUSTED = "PARTNER.TEST"
 BROKER = "kafka/localhost"
 MODULE = "com.sun.security.auth.module.Krb5LoginModule"
 
@@ -66,7 +67,8 @@ class Realm(NamedTuple):
         }
 
     def run(self, program: str, *arguments: str, given: str = "") -> str:
-        command, environment = [_program(program), *arguments], os.environ | self.environment
+        command = [_program(program), *arguments]
+        environment = os.environ | self.environment
         done = subprocess.run(
             command, env=environment, input=given, capture_output=True, text=True, check=False
         )

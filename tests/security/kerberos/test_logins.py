@@ -25,7 +25,8 @@ from tests.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.tools
 
-FAILED, SUCCEEDED = "audit.login_failed", "audit.login"
+FAILED = "audit.login_failed"
+SUCCEEDED = "audit.login"
 
 
 def login_of(realm: Realm, principal: str, service: str = "kafka") -> KerberosLogin:
@@ -164,7 +165,8 @@ async def test_a_damaged_ticket_or_one_for_another_service_is_refused(realm, sta
     realm.add("http/localhost")
     both = Path(shutil.copy(realm.keytab(BROKER), tmp_path))
     realm.administer(f"ktadd -norandkey -k {both} http/localhost")
-    node, login = await start(kerberized(realm, keytab=both)), login_of(realm, "ann")
+    node = await start(kerberized(realm, keytab=both))
+    login = login_of(realm, "ann")
     token = (await login.open(BROKER)).token
     damaged = [token[:at] + bytes([token[at] ^ 1]) + token[at + 1 :] for at in (200, len(token) - 5)]
     of_other_service = (await login.open("http/localhost")).token
@@ -190,7 +192,8 @@ async def test_an_expired_ticket_is_refused(realm, start, tmp_path, monkeypatch)
 
 
 async def test_the_kdc_and_the_broker_both_name_a_wrong_clock(realm, start, tmp_path):
-    node, cache = await start(kerberized(realm)), tmp_path / "tickets"
+    node = await start(kerberized(realm))
+    cache = tmp_path / "tickets"
     realm.kinit("ann", cache)
     shift_clock(cache, 3600)
     with pytest.raises(kraft.SecurityError, match="Clock skew"):
@@ -229,7 +232,8 @@ async def test_a_broker_must_prove_its_key(realm):
 
 async def test_a_client_stays_its_first_user_and_outlasts_a_lack_of_tickets(realm, start, tmp_path):
     realm.add("eve")
-    node, login = await start(kerberized(realm)), login_by(cache := tmp_path / "tickets")
+    node = await start(kerberized(realm))
+    login = login_by(cache := tmp_path / "tickets")
     realm.kinit("ann", cache)
     await log_in(node, login)
     for lose_tickets in (cache.unlink, lambda: realm.kinit("eve", cache)):
@@ -242,7 +246,8 @@ async def test_a_client_stays_its_first_user_and_outlasts_a_lack_of_tickets(real
 
 async def test_rotated_keytabs_need_no_restart(realm, start, logged):
     realm.add("rotating/localhost", "cat")
-    node, login = await start(kerberized(realm, "rotating/localhost")), login_of(realm, "cat", "rotating")
+    node = await start(kerberized(realm, "rotating/localhost"))
+    login = login_of(realm, "cat", "rotating")
     await log_in(node, login)
     realm.keytab("rotating/localhost").unlink()
     with pytest.raises(asyncio.IncompleteReadError):  # the client will try again
@@ -274,7 +279,8 @@ async def test_a_client_outlasts_a_new_key_of_the_broker(realm, start, logged):
 
 async def test_a_cached_ticket_for_a_replaced_key_needs_kinit(realm, start, tmp_path):
     realm.add(service := "replaced/localhost")
-    node, login = await start(kerberized(realm, service)), login_by(cache := tmp_path / "tickets", "replaced")
+    node = await start(kerberized(realm, service))
+    login = login_by(cache := tmp_path / "tickets", "replaced")
     realm.kinit("ann", cache)
     await log_in(node, login)
     realm.keytab(service).unlink()
@@ -336,7 +342,8 @@ async def test_a_survey_blames_a_silent_kdc(realm, start, tmp_path, monkeypatch)
 
 
 async def test_a_slow_kdc_holds_up_nobody_else_and_a_dead_one_may_return(realm, start, tmp_path, monkeypatch):
-    node, known = await start(kerberized(realm)), login_of(realm, "ann")
+    node = await start(kerberized(realm))
+    known = login_of(realm, "ann")
     await log_in(node, known)
     realm.add("dan")
     asked: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()

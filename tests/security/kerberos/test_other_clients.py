@@ -109,7 +109,8 @@ async def test_four_clients_outlast_their_sessions_and_a_failover_within_their_a
     }
     isolate(monkeypatch, tmp_path)
     login = " ".join(f"-X {key.replace('_', '.')}={text}" for key, text in realm.login("ann").items())
-    flags, cli = f"-b {plan.bootstrap} {login} --timeout={PATIENCE}", CommandRunner()
+    flags = f"-b {plan.bootstrap} {login} --timeout={PATIENCE}"
+    cli = CommandRunner()
     written: list[str] = []
 
     def logs() -> str:

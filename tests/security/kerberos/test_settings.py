@@ -23,7 +23,8 @@ from tests.security.kerberos.realm import MODULE
 from tests.security.sasl.logins import PLAIN_MODULE, SHA_512, node_config
 
 DATA = Path("data")
-ENABLED, JAAS = "sasl.enabled.mechanisms", "listener.name.login.gssapi.sasl.jaas.config"
+ENABLED = "sasl.enabled.mechanisms"
+JAAS = "listener.name.login.gssapi.sasl.jaas.config"
 ENTRY = f'{MODULE} required useKeyTab=true storeKey=true keyTab="/k.keytab" principal="kafka/a@SHOP";'
 
 

@@ -16,7 +16,9 @@ from tests.waiting import PATIENCE, until
 
 
 async def test_a_call_that_hangs_takes_one_thread_and_holds_up_only_its_key() -> None:
-    turns, answered, called = Turns(), threading.Event(), []
+    turns = Turns()
+    answered = threading.Event()
+    called = []
     before = set(threading.enumerate())
     hanging = asyncio.create_task(turns.run("ann", partial(answered.wait, PATIENCE)))
     behind = [asyncio.create_task(turns.run("ann", partial(called.append, each))) for each in range(1000)]

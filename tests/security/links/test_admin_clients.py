@@ -45,7 +45,8 @@ TLS = {
 }
 CERTIFICATES = "listener.name.node.ssl.client.auth"
 DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-BROKER, LOGGER = 4, 8
+BROKER = 4
+LOGGER = 8
 
 Start = Callable[[dict[str, Any]], Awaitable[RunningNode]]
 
@@ -162,7 +163,8 @@ async def test_logins_and_acls_decide_under_tls(
     assert changed.responses[0].error_code == DENIED
     assert set(logged(caplog, "audit.denied", "listener")) == {"NODE"}
 
-    literal, allow = 3, 3
+    literal = 3
+    allow = 3
     acl = (ResourceType.CLUSTER, CLUSTER_NAME, literal, "User:eve", "*", AclOperation.ALTER, allow)
     await ann.call(ApiKey.CREATE_ACLS, 2, creations=[request_class(ApiKey.CREATE_ACLS).AclCreation(*acl)])
     assert (await controllers(eve)).controller_id == 1
@@ -194,7 +196,8 @@ def admission(directory: Path, settings: dict[str, Any]) -> Admission:
 
 
 def broker(host: str, protocol: str = "") -> BrokerImage:
-    endpoints, secured = (Endpoint("A", host, 9092),), (SecuredListener("A", protocol),) if protocol else ()
+    endpoints = (Endpoint("A", host, 9092),)
+    secured = (SecuredListener("A", protocol),) if protocol else ()
     state = BrokerState.FENCED
     return BrokerImage(2, 0, UUID(int=1), endpoints, PeerEndpoint(host, 9093), None, state, (), (), secured)
 
@@ -237,7 +240,8 @@ def test_a_login_that_needs_a_certificate_is_not_offered_without(tmp_path: Path)
 
 
 async def test_cordons_only_shrink_through_a_controller(start: Start, tmp_path: Path) -> None:
-    first, second = f"{tmp_path}/first", f"{tmp_path}/second"
+    first = f"{tmp_path}/first"
+    second = f"{tmp_path}/second"
     node = await start(OPEN | {"log.dirs": f"{first},{second}"})
 
     async def cordon(client: Client, value: str) -> int:

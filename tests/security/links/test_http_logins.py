@@ -93,7 +93,8 @@ async def test_a_caller_needs_a_login_and_describe_on_the_cluster(
     assert logged(caplog, "audit.denied", "request") == ["GET /status", "GET /metrics"]
     assert logged(caplog, "audit.login_failed", "user") == [None, "ann"] * 2
 
-    literal, allow = 3, 3
+    literal = 3
+    allow = 3
     acl = (ResourceType.CLUSTER, CLUSTER_NAME, literal, "User:bob", "*", AclOperation.DESCRIBE, allow)
     creation = request_class(ApiKey.CREATE_ACLS).AclCreation(*acl)
     await (await node.connect("OPEN")).call(ApiKey.CREATE_ACLS, 2, creations=[creation])
@@ -114,7 +115,8 @@ async def test_a_login_is_remembered_until_the_password_changes(
     start: Start, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = await start({})
-    first, second = basic("eve", "pass:wörd"), basic("eve", "second")
+    first = basic("eve", "pass:wörd")
+    second = basic("eve", "second")
     await node.set_password(SHA_256, "eve", "pass:wörd")
     await becomes(200, node, first)
     assert [await get(node, first) for _ in range(3)] == [200] * 3
@@ -233,7 +235,8 @@ async def test_a_new_mapping_rule_ends_a_certificates_login(start: Start, tmp_pa
         "ssl.client.auth": "requested",
         "ssl.principal.mapping.rules": "RULE:^CN=(.*)$/$1/",
     }
-    node, ann = await start(WITHOUT_SASL | STORES | ACLS | own), caller(tmp_path, "ann")
+    node = await start(WITHOUT_SASL | STORES | ACLS | own)
+    ann = caller(tmp_path, "ann")
     assert await get(node, tls=ann) == 200
     make = request_class(ApiKey.INCREMENTAL_ALTER_CONFIGS).AlterConfigsResource
     change = make.AlterableConfig("listener.name.node.ssl.principal.mapping.rules", 0, "RULE:^CN=bob$/bob/")
@@ -256,7 +259,8 @@ async def test_a_node_without_metadata_refuses_no_password_and_no_permission(
 ) -> None:
     own = {"process.roles": roles} | ({"listeners": None} | WITHOUT_SASL if roles == "controller" else {})
     own |= {"listener.security.protocol.map": "NODE:PLAINTEXT"} if roles == "controller" else {}
-    port, absent = reserve_port(), reserve_port()
+    port = reserve_port()
+    absent = reserve_port()
     own |= {
         "node.listener": f"127.0.0.1:{port}",
         "controller.quorum.voters": f"1@127.0.0.1:{port},2@127.0.0.1:{absent}",

@@ -114,7 +114,8 @@ class Load:
         self._progress = asyncio.Event()
 
     async def run(self) -> None:
-        topic, numbers = self._target.client.topic(TOPIC, key=str, value=str), count()
+        topic = self._target.client.topic(TOPIC, key=str, value=str)
+        numbers = count()
         while self.is_wanted:
             values = [f"{self._name} {next(numbers)}" for _ in range(12)]
             await asyncio.gather(*(topic.send(each, key=each) for each in values))
@@ -143,7 +144,8 @@ async def writing(settings: str | Mapping[str, str], name: str) -> AsyncIterator
 @pytest.mark.long
 async def test_a_cluster_becomes_secure_under_load(tmp_path: Path) -> None:
     links, listener, closing = blocks("Secure a running cluster")
-    machines, stored = Machines(tmp_path), list[str]()
+    machines = Machines(tmp_path)
+    stored = list[str]()
 
     async def store(record: kraft.Record[bytes, str]) -> None:
         stored.append(record.value)

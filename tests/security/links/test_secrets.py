@@ -52,7 +52,8 @@ SETTINGS = {
     "authorizer.class.name": STANDARD_AUTHORIZER,
     "super.users": "User:ann;User:ANONYMOUS",
 }
-BROKER, BROKER_LOGGER = 4, 8
+BROKER = 4
+BROKER_LOGGER = 8
 
 
 def leaks(text: object) -> list[str]:

@@ -22,7 +22,8 @@ from metadata.records import ScramMechanism
 from tests.own_nodes import ShiftedClock
 
 TIMEOUT = 20.0
-SHA_256, SHA_512 = "SCRAM-SHA-256", "SCRAM-SHA-512"
+SHA_256 = "SCRAM-SHA-256"
+SHA_512 = "SCRAM-SHA-512"
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SETTINGS = {
     "node.id": "1",
@@ -56,7 +57,8 @@ class RefusedError(Exception):
 
     def __init__(self, response: Any) -> None:
         super().__init__(response)
-        self.code, self.message = response.error_code, response.error_message
+        self.code = response.error_code
+        self.message = response.error_message
 
 
 def frame(key: ApiKey, version: int, **values: Any) -> bytes:
@@ -67,7 +69,8 @@ class Client:
     """One connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
         self.lifetime_ms = 0
 
     async def read(self) -> bytes:
@@ -142,7 +145,8 @@ class RunningNode:
 
     async def set_password(self, mechanism: str, user: str, password: str | None) -> None:
         """Store a SCRAM credential, or remove it."""
-        request, number = request_class(ApiKey.ALTER_USER_SCRAM_CREDENTIALS), ScramMechanism.of(mechanism)
+        request = request_class(ApiKey.ALTER_USER_SCRAM_CREDENTIALS)
+        number = ScramMechanism.of(mechanism)
         if password is None:
             change = {"deletions": [request.ScramCredentialDeletion(user, number)]}
         else:

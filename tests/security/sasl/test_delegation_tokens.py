@@ -170,7 +170,8 @@ async def test_tokens_of_others_need_acls(start: Any) -> None:
 
     assert (await create(bob, owner="User:joe")).error_code == ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED
     await allow("bob", AclOperation.CREATE_TOKENS, ResourceType.USER, "User:joe")
-    joes, bobs = await create(bob, owner="User:joe"), await create(bob)
+    joes = await create(bob, owner="User:joe")
+    bobs = await create(bob)
     assert (joes.principal_name, joes.token_requester_principal_name) == ("joe", "bob")
     assert await seen(bob) == await seen(ann) == [joes.token_id, bobs.token_id]
     assert await seen(ann, "joe") == [joes.token_id]
@@ -190,7 +191,8 @@ async def test_a_users_tokens_end_with_its_last_password(start: Any) -> None:
     node = await start(ENABLED)
     for mechanism in (SHA_256, SHA_512):
         await node.set_password(mechanism, "joe", "j")
-    joe, ann = await node.logged_in(SHA_512, "joe", "j"), await user(node, "ann")
+    joe = await node.logged_in(SHA_512, "joe", "j")
+    ann = await user(node, "ann")
     tokens = [await create(joe), await create(ann, owner="User:joe"), await create(joe, owner="User:ann")]
     kept = await create(ann, "User:joe")
     jobs = [await with_token(node, each) for each in tokens]

@@ -110,7 +110,8 @@ async def end_offset(client: Client) -> int:
 async def test_requests_behind_a_login_wait_for_its_verdict(start: Any, logged: Any) -> None:
     node = await start({"connection.failed.authentication.delay.ms": "20"})
     observer = await with_topic(node)
-    refused, admitted = await node.connect(), await node.connect()
+    refused = await node.connect()
+    admitted = await node.connect()
     refused.writer.write(plain_login(b"wrong") + plain_login(b"a") + produce(b"x", 1))
     assert (await refused.response(ApiKey.SASL_HANDSHAKE, 1)).error_code == 0
     assert (
@@ -184,7 +185,8 @@ async def test_handshakes_out_of_turn_get_kafkas_codes(start: Any, logged: Any) 
 async def test_a_client_that_goes_on_in_mid_login_is_told_so(start: Any) -> None:
     """kafkajs and aiokafka do so after a refused token."""
     node = await start()
-    first, second = await node.connect(), await node.connect()
+    first = await node.connect()
+    second = await node.connect()
     for client in (first, second):
         await client.handshake("PLAIN")
     versions = await first.call(ApiKey.API_VERSIONS, 0)
@@ -206,7 +208,8 @@ async def test_a_stranger_cannot_leave_a_long_name_in_the_broker(start: Any, log
 
 async def test_half_a_login_ends_at_the_deadline(start: Any, logged: Any) -> None:
     node = await start({"listener.name.login.sasl.server.login.timeout.ms": "50"})
-    silent, slow = await node.connect(), await node.connect()
+    silent = await node.connect()
+    slow = await node.connect()
     slow.writer.write(plain_login(b"a")[:-1])
     await silent.rest()
     await slow.rest()
@@ -241,7 +244,8 @@ async def test_slow_strangers_give_way_and_members_stay(
     monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
     monkeypatch.setattr(logins, "CONTENDED_TIMEOUT", 20.0)
     node = await start()
-    member, strangers = await node.logged_in("PLAIN", "ann", "a"), []
+    member = await node.logged_in("PLAIN", "ann", "a")
+    strangers = []
     for _ in range(2):
         strangers.append(await node.connect())
         await strangers[-1].handshake("PLAIN")
@@ -264,7 +268,8 @@ async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
 ) -> None:
     monkeypatch.setattr(logins, "MAX_STRANGERS", 2)
     monkeypatch.setattr(logins, "CONTENDED_TIMEOUT", 20.0)
-    node, steps = await start(), asyncio.Queue[Any]()
+    node = await start()
+    steps = asyncio.Queue[Any]()
     first = await node.connect()
     for _ in range(login.STEPS_OF_LOGIN * is_stalling):
         await first.call(ApiKey.API_VERSIONS, 0)
@@ -288,7 +293,9 @@ async def test_the_time_that_the_broker_takes_does_not_count_against_a_login(
 async def test_the_buffers_of_a_closed_stranger_need_no_garbage_collector(
     start: Any, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
-    node, connections, opened = await start(), weakref.WeakSet(), login.Login.opened
+    node = await start()
+    connections = weakref.WeakSet()
+    opened = login.Login.opened
     monkeypatch.setattr(login.Login, "opened", lambda gate, each: (connections.add(each), opened(gate, each)))
     gc.disable()
     request.addfinalizer(gc.enable)

@@ -29,7 +29,8 @@ SEEDED = settings(max_examples=scaled(100), derandomize=True)
 
 # The example of RFC 7677.
 SALT = b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
-CLIENT_NONCE, SERVER_NONCE = b"rOprNGfwEbeRWgbNEkqO", b"%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
+CLIENT_NONCE = b"rOprNGfwEbeRWgbNEkqO"
+SERVER_NONCE = b"%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
 NONCE = CLIENT_NONCE + SERVER_NONCE
 FIRST = b"n,,n=user,r=" + CLIENT_NONCE
 FINAL = b"c=biws,r=" + NONCE + b",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
@@ -116,7 +117,8 @@ def test_an_unknown_user_looks_like_a_known_user_on_every_node() -> None:
 
 def test_no_user_stands_out_among_unknown_names() -> None:
     shapes = [(bytes(32), 4096)] * 17 + [(bytes(64), 4096), (b"a" * 26, 4096), (bytes(32), 8192)]
-    mechanism, accounts = ScramMechanism.SHA_256, ScramAccounts(b"seed", None)
+    mechanism = ScramMechanism.SHA_256
+    accounts = ScramAccounts(b"seed", None)
     users = [
         UserScramCredentialRecord(f"user{number}", mechanism, salt, b"", b"", iterations)
         for number, (salt, iterations) in enumerate(shapes)
@@ -126,7 +128,8 @@ def test_no_user_stands_out_among_unknown_names() -> None:
         found = (accounts.of_user(image, mechanism, name) for name in names)
         return [(len(each.salt), each.salt.isalnum(), each.iterations) for each in found]
 
-    image, unknown = replay(EMPTY_IMAGE, users, 0), [f"unknown{number}" for number in range(2000)]
+    image = replay(EMPTY_IMAGE, users, 0)
+    unknown = [f"unknown{number}" for number in range(2000)]
     before = shown(image, unknown)
     shares = {shape: round(count / 100) for shape, count in Counter(before).items()}
     assert shares == Counter(shown(image, [each.name for each in users]))

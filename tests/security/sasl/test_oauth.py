@@ -295,7 +295,8 @@ async def test_derivations_beyond_the_limit_are_refused_even_if_their_callers_le
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(derivations, "MAX_WAITING", 2)
-    thread, may_end = derivations.Derivations(), threading.Event()
+    thread = derivations.Derivations()
+    may_end = threading.Event()
     callers = [asyncio.create_task(thread.run(lambda: may_end.wait(TIMEOUT))) for _ in range(3)]
     with pytest.raises(derivations.TooManyLoginsError):
         await callers[2]

@@ -53,7 +53,8 @@ async def provider() -> AsyncIterator[dict[str, str]]:
             return web.Response(body=key_set("old"))
         return web.json_response({"access_token": b64decode(request.headers["Authorization"][6:]).decode()})
 
-    context, urls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), {}
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    urls = {}
     load_identity(context, OWN.pem + ISSUING.certificate_pem, None)
     async with contextlib.AsyncExitStack() as stack:
         for scheme, tls in (("http", None), ("https", context)):
@@ -124,7 +125,9 @@ async def test_any_certificate_of_the_chain_may_be_trusted(provider: dict[str, s
 
 @BOTH
 async def test_a_redirect_is_followed_unless_it_gives_up_tls(provider: dict[str, str], ask: Ask) -> None:
-    plain, encrypted, trusted = provider["http"], provider["https"], ROOT.certificate_pem
+    plain = provider["http"]
+    encrypted = provider["https"]
+    trusted = ROOT.certificate_pem
     for url in (f"{plain}?to=/", f"{plain}?to={encrypted}", f"{encrypted}?to=/"):
         assert await ask(url, trusted) == "served"
     assert "leads away from https" in await ask(f"{encrypted}?to={plain}", trusted)
@@ -149,7 +152,8 @@ async def test_the_proxy_is_used(
 async def test_a_dead_proxy_is_named_and_keeps_nobody_from_a_provider_in_reach(
     provider: dict[str, str], ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dead, trusted = f"{HOST}:{reserve_port(HOST)}", ROOT.certificate_pem
+    dead = f"{HOST}:{reserve_port(HOST)}"
+    trusted = ROOT.certificate_pem
     monkeypatch.setenv("KAFKA_OPTS", ALSO_FOR_LOOPBACK)
     monkeypatch.setenv("https_proxy", f"ann:hush@{dead}")
     assert await ask(provider["https"], trusted) == "served"
@@ -201,6 +205,8 @@ def test_a_wrong_proxy_is_not_quoted() -> None:
 
 
 async def test_the_secret_is_encoded_unless_the_file_says_no(provider: dict[str, str]) -> None:
-    url, trusted, key = provider["http"], ROOT.certificate_pem, "sasl.oauthbearer.header.urlencode"
+    url = provider["http"]
+    trusted = ROOT.certificate_pem
+    key = "sasl.oauthbearer.header.urlencode"
     assert await fetch(url, trusted) == await fetch(url, trusted, **{key: "true"}) == "shop:a%2Bb%2Fc%3D"
     assert await fetch(url, trusted, **{key: "false"}) == "shop:a+b/c="

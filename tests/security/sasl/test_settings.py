@@ -18,7 +18,8 @@ from tests.security.sasl.logins import PLAIN_MODULE, SHA_512, node_config
 
 SEEDED = settings(max_examples=scaled(60), derandomize=True)
 DATA = Path("data")
-ENABLED, JAAS = "sasl.enabled.mechanisms", "listener.name.login.plain.sasl.jaas.config"
+ENABLED = "sasl.enabled.mechanisms"
+JAAS = "listener.name.login.plain.sasl.jaas.config"
 KEYS_URL = "sasl.oauthbearer.jwks.endpoint.url"
 HANDLER = "listener.name.login.oauthbearer.sasl.server.callback.handler.class"
 KAFKA_OAUTH = "org.apache.kafka.common.security.oauthbearer"

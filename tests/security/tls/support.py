@@ -20,7 +20,8 @@ from kraft.server.config import NodeConfig, build_config
 from kraft.server.config.setting import Setting
 
 JAVA = Path(__file__).with_name("java")
-STORE_PASSWORD, KEY_PASSWORD = "störe-secret", "key-secret"
+STORE_PASSWORD = "störe-secret"
+KEY_PASSWORD = "key-secret"
 """The passwords of the files in JAVA. The PKCS #12 files have only the second."""
 TIMEOUT = 20.0
 VALID = Validity.days(30)
@@ -43,7 +44,8 @@ def client_identity(name: str = "alice", validity: Validity = VALID, issuer: str
 
 def signed(issuer: CertifiedKey | None, name: str, *extensions: x509.ExtensionType) -> CertifiedKey:
     """A certificate with exactly these extensions. Without an issuer, the certificate signs itself."""
-    key, above = ec.generate_private_key(ec.SECP256R1()), (issuer or authority("ours")).certificate
+    key = ec.generate_private_key(ec.SECP256R1())
+    above = (issuer or authority("ours")).certificate
     subject = x509.Name.from_rfc4514_string(f"CN={name}")
     times = above.not_valid_before_utc, above.not_valid_after_utc
     builder = x509.CertificateBuilder(
@@ -84,7 +86,8 @@ def tls_config(directory: Path, settings: Mapping[str, object]) -> NodeConfig:
 
 def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext) -> ssl.SSLObject:
     """A handshake in memory. Returns the server's side."""
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    up = ssl.MemoryBIO()
+    down = ssl.MemoryBIO()
     sides = [client.wrap_bio(down, up, server_hostname=HOST), server.wrap_bio(up, down, server_side=True)]
     for side in sides * 3:
         with contextlib.suppress(ssl.SSLWantReadError):

@@ -93,7 +93,8 @@ def test_nodes_and_the_sdk_read_the_files_of_keytool(tmp_path: Path, of_node: An
 def test_pem_text_is_read_and_no_file_has_the_key_in_the_clear(
     tmp_path: Path, settings: Any, monkeypatch: pytest.MonkeyPatch, *, has_memory_files: bool
 ) -> None:
-    written, write = [], Path.write_bytes
+    written = []
+    write = Path.write_bytes
     monkeypatch.setattr(Path, "write_bytes", lambda path, data: (written.append(data), write(path, data)))
     if not has_memory_files:
         monkeypatch.delattr(os, "memfd_create", raising=False)
@@ -105,7 +106,8 @@ def test_pem_text_is_read_and_no_file_has_the_key_in_the_clear(
 
 
 def test_only_the_keys_own_chain_leaves_a_pkcs12_store() -> None:
-    root, namesake = authority("ours"), make_authority("ours", VALID)
+    root = authority("ours")
+    namesake = make_authority("ours", VALID)
     issuing = signed(root, "issuing", x509.BasicConstraints(ca=True, path_length=None))
     own = issue_node(issuing, "node", ["127.0.0.1"], VALID)
     others = [each.certificate for each in (authority("partner"), namesake, root, issuing, root)]
@@ -116,7 +118,8 @@ def test_only_the_keys_own_chain_leaves_a_pkcs12_store() -> None:
 
 
 def test_a_pkcs12_chain_links_names_without_regard_to_case_and_blanks() -> None:
-    root, is_authority = authority("ours"), x509.BasicConstraints(ca=True, path_length=None)
+    root = authority("ours")
+    is_authority = x509.BasicConstraints(ca=True, path_length=None)
     issuing = signed(root, "Issuing  CA", is_authority)
     respelled = CertifiedKey(signed(root, "issuing ca", is_authority).certificate, issuing.key)
     own = signed(respelled, "node")
@@ -241,7 +244,8 @@ async def test_a_swapped_link_reaches_the_next_handshake(tmp_path: Path, log: Lo
 @pytest.mark.parametrize("listener", ["SSL", "PLAINTEXT"])
 async def test_the_files_of_a_first_or_an_added_listener_are_watched(tmp_path: Path, monkeypatch, listener):
     monkeypatch.setattr(node_tls, "WATCH_INTERVAL", 0.01)
-    tls, new = NodeTls(tls_config(tmp_path, {"listeners": f"{listener}://127.0.0.1:9092"})), node_identity()
+    tls = NodeTls(tls_config(tmp_path, {"listeners": f"{listener}://127.0.0.1:9092"}))
+    new = node_identity()
     watching = asyncio.create_task(tls.watch())
     if listener == "PLAINTEXT":
         await tls.add(tls.settings("SSL", SecurityProtocol.SSL, {}))
@@ -256,7 +260,8 @@ async def test_the_files_of_a_first_or_an_added_listener_are_watched(tmp_path: P
 
 async def test_a_broken_file_keeps_the_old_certificate_and_gets_one_line(tmp_path: Path, log: Log) -> None:
     (path := tmp_path / "node.pem").write_text(NODE.pem)
-    tls, new = NodeTls(tls_config(tmp_path, {})), node_identity()
+    tls = NodeTls(tls_config(tmp_path, {}))
+    new = node_identity()
     early = node_identity(validity=Validity.days(1, datetime.now(UTC) + timedelta(days=1)))
     cut_chain = new.pem + authority("ours").certificate_pem[:200]
     for count, text in enumerate(

@@ -35,7 +35,9 @@ from tests.security.tls.support import (
     tls_config,
 )
 
-SET, DELETE, APPEND = 0, 1, 2
+SET = 0
+DELETE = 1
+APPEND = 2
 PROTOCOLS = "SSL:SSL,MAYBE:SSL,LOGIN:SASL_SSL,BOTH:SASL_SSL,OPEN:PLAINTEXT"
 LONG_AGO, LATER = (Validity.days(1, datetime.now(UTC) + timedelta(days=days)) for days in (-3, 3))
 
@@ -174,12 +176,11 @@ async def test_a_resumed_session_does_not_outlive_its_certificate(
 
 
 async def test_a_dynamic_config_replaces_the_key_store_also_after_a_restart(tmp_path: Path, log: Log) -> None:
-    config, renewed = tls_config(tmp_path, settings()), node_identity()
+    config = tls_config(tmp_path, settings())
+    renewed = node_identity()
     (tmp_path / "new.pem").write_text(renewed.pem)
-    der, key = (
-        renewed.certificate.public_bytes(serialization.Encoding.DER),
-        "listener.name.ssl.ssl.keystore.location",
-    )
+    der = renewed.certificate.public_bytes(serialization.Encoding.DER)
+    key = "listener.name.ssl.ssl.keystore.location"
     async with running(config) as node, connected(node.port("SSL"), context_of(client_identity())) as streams:
         first = await shown_certificate(node.port("SSL"))
         assert not await alter(node, {key: tmp_path / "new.pem"})
@@ -214,7 +215,8 @@ async def test_a_wrong_dynamic_config_is_refused(node: RunningNode, tmp_path: Pa
 
 
 async def test_an_added_listener_serves_its_protocol_or_nothing(tmp_path: Path, log: Log) -> None:
-    config, port = tls_config(tmp_path, settings()), reserve_port(HOST)
+    config = tls_config(tmp_path, settings())
+    port = reserve_port(HOST)
     (own := tmp_path / "own.pem").write_text(node_identity().pem)
     async with running(config) as node:
         added = {"listeners": f"B://{HOST}:{port}", "listener.security.protocol.map": f"{PROTOCOLS},B:SSL"}
@@ -230,7 +232,8 @@ async def test_an_added_listener_serves_its_protocol_or_nothing(tmp_path: Path, 
 
 
 async def test_a_secure_cluster_gets_no_plain_listener_by_a_dynamic_config(tmp_path: Path, log: Log) -> None:
-    config, port = tls_config(tmp_path, settings()), reserve_port(HOST)
+    config = tls_config(tmp_path, settings())
+    port = reserve_port(HOST)
     added = {"listeners": f"PLAINTEXT://{HOST}:{port}"}
     async with running(replace(config, requires_tls=True)) as node:
         assert "PLAINTEXT has no TLS, and the cluster is secure" in await alter(node, added)
@@ -273,7 +276,8 @@ async def test_a_starting_node_looks_for_open_listeners(
 
 
 async def test_required_certificates_are_never_waived(tmp_path: Path, log: Log) -> None:
-    config, prefix = tls_config(tmp_path, settings()), "listener.name.maybe.ssl"
+    config = tls_config(tmp_path, settings())
+    prefix = "listener.name.maybe.ssl"
     (own := tmp_path / "own.pem").write_text((tmp_path / "ca.pem").read_text())
     async with running(config) as node:
         assert not await alter(

@@ -26,7 +26,8 @@ from tests.security.tls.support import (
     tls_config,
 )
 
-NODE, STRANGER = node_identity(), node_identity(hosts=("other",))
+NODE = node_identity()
+STRANGER = node_identity(hosts=("other",))
 EXPIRED = node_identity(validity=Validity.days(1, datetime(2020, 1, 2, tzinfo=UTC)))
 
 

@@ -55,12 +55,14 @@ _BROKER_SETTINGS = {"log.retention.bytes": ["2000000000"], "message.max.bytes": 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _USERS = ("ann", "bob@example.org", "CN=cem k,O=a+b")
 _RATES = ("producer_byte_rate", "consumer_byte_rate", "request_percentage")
-_SET, _DELETE = 0, 1
+_SET = 0
+_DELETE = 1
 _TIMEOUT_MS = 30_000
 _TEN_YEARS_MS = 3650 * 24 * 3600 * 1000
 _LIFE_MS = 15_000
 
-IMPORTED, AGING = "imported", "aging"
+IMPORTED = "imported"
+AGING = "aging"
 EXPIRING = 5
 """The number of old records in both topics. Those of `AGING` expire while the stopped directories rest."""
 
@@ -77,7 +79,10 @@ class History:
     """Does each kind of step at least once, in a random order and among further random steps."""
 
     def __init__(self, case: Case, kafka: Kafka, cluster: ClusterClient, bootstrap: str) -> None:
-        self._case, self._kafka, self._cluster, self._bootstrap = case, kafka, cluster, bootstrap
+        self._case = case
+        self._kafka = kafka
+        self._cluster = cluster
+        self._bootstrap = bootstrap
         self._chance = random.Random(case.seed)
         self._topics: dict[str, _Topic] = {}
         self._topics_made = 0
@@ -118,7 +123,8 @@ class History:
     # -- topics ----------------------------------------------------------------------------------------
 
     async def create_topic(self, name: str | None = None, *, is_compacted: bool | None = None) -> None:
-        chance, brokers = self._chance, self._kafka.running
+        chance = self._chance
+        brokers = self._kafka.running
         self._topics_made += 1
         name = name or chance.choice(["orders{}", "prices-{}", "a.b-{}-delete", "_t{}"]).format(
             self._topics_made
@@ -145,7 +151,8 @@ class History:
 
     async def delete_topic(self) -> None:
         """With ZooKeeper, the deletion stays pending while a broker is away."""
-        name, is_reborn = self._some_topic(), self._chance.random() < 0.6
+        name = self._some_topic()
+        is_reborn = self._chance.random() < 0.6
         del self._topics[name]
         is_pending = self._case.has_zookeeper and len(self._kafka.running) < self._case.nodes
         request = DeleteTopicsRequest(
@@ -158,7 +165,8 @@ class History:
 
     async def add_partition(self) -> None:
         name = self._some_topic()
-        topic, brokers = self._topics[name], self._kafka.running
+        topic = self._topics[name]
+        brokers = self._kafka.running
         if topic.replication_factor <= len(brokers):
             topic.partitions += 1
             asked = CreatePartitionsRequest.CreatePartitionsTopic
@@ -189,8 +197,10 @@ class History:
 
     def _records(self) -> list[Record]:
         """Few keys, so that compaction has work. Some records lack a value, and some have an earlier time."""
-        chance, name = self._chance, self._some_topic()
-        topic, records = self._topics[name], []
+        chance = self._chance
+        name = self._some_topic()
+        topic = self._topics[name]
+        records = []
         for _ in range(chance.choice([1, 8, 40])):
             has_key = topic.is_compacted or chance.random() < 0.8
             key = f"k{chance.randrange(8)}".encode() if has_key else None
@@ -214,11 +224,9 @@ class History:
 
     async def transact(self, *, stays_open: bool = False) -> None:
         """Run some transactions with offsets. The producer may vanish during its last transaction."""
-        chance, name, settings = (
-            self._chance,
-            self._chance.choice(TRANSACTIONAL_IDS),
-            self._producer_settings(),
-        )
+        chance = self._chance
+        name = self._chance.choice(TRANSACTIONAL_IDS)
+        settings = self._producer_settings()
         endings = [
             *chance.sample(["commit", "abort"], 2),
             "open" if stays_open or chance.random() < 0.3 else "",
@@ -283,7 +291,8 @@ class History:
     # -- groups ----------------------------------------------------------------------------------------
 
     def _some_offset(self) -> TopicPartition:
-        offset, note = self._chance.randrange(50), self._chance.choice(["", "a note"])
+        offset = self._chance.randrange(50)
+        note = self._chance.choice(["", "a note"])
         return TopicPartition(*self._some_partition(), offset, note, self._chance.choice([-1, 0]))
 
     async def commit_offsets(self) -> None:
@@ -311,7 +320,8 @@ class History:
 
     async def delete_group(self) -> None:
         group = self._chance.choice(GROUPS)
-        key, request = ApiKey.DELETE_GROUPS, DeleteGroupsRequest([group])
+        key = ApiKey.DELETE_GROUPS
+        request = DeleteGroupsRequest([group])
         harmless = [ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.NON_EMPTY_GROUP]
         await ask_coordinator(self._cluster, CoordinatorType.GROUP, group, key, request, harmless)
 
@@ -319,7 +329,8 @@ class History:
         """A share group finishes the records of one poll."""
         await self._alter(ConfigResourceType.GROUP, QUEUE, {"share.auto.offset.reset": "earliest"})
         name = self._some_topic()
-        topic, settings = self._topics[name], client_settings(self._bootstrap, {"group.id": QUEUE})
+        topic = self._topics[name]
+        settings = client_settings(self._bootstrap, {"group.id": QUEUE})
         task = Record(name, self._chance.randrange(topic.partitions), b"task", b"do it")
 
         def run() -> None:
@@ -366,10 +377,13 @@ class History:
         chance = self._chance
         for _ in range(3):
             kind = chance.choice([each for each in ResourceType if each is not ResourceType.USER])
-            name, pattern = chance.choice(["*", "orders", "a b:c"]), chance.choice(list(PatternType))
+            name = chance.choice(["*", "orders", "a b:c"])
+            pattern = chance.choice(list(PatternType))
             if kind is ResourceType.CLUSTER:
-                name, pattern = CLUSTER_NAME, PatternType.LITERAL
-            principal, host = f"User:{chance.choice([*_USERS, '*'])}", chance.choice(["*", "192.0.2.7"])
+                name = CLUSTER_NAME
+                pattern = PatternType.LITERAL
+            principal = f"User:{chance.choice([*_USERS, '*'])}"
+            host = chance.choice(["*", "192.0.2.7"])
             operation = chance.choice(
                 [each for each in AclOperation if each <= AclOperation.IDEMPOTENT_WRITE]
             )
@@ -383,7 +397,8 @@ class History:
 
     async def alter_quota(self) -> None:
         """The quotas are too high to delay anybody."""
-        chance, asked = self._chance, AlterClientQuotasRequest.EntryData
+        chance = self._chance
+        asked = AlterClientQuotasRequest.EntryData
         names = {"user": [*_USERS, None], "client-id": ["app 1/*", None], "ip": ["192.0.2.7", None]}
         for _ in range(3):
             kinds = chance.choice([["user"], ["client-id"], ["user", "client-id"], ["ip"]])
@@ -396,11 +411,14 @@ class History:
 
     async def alter_user(self) -> None:
         """Set a user's credentials for both mechanisms, and delete one of them."""
-        chance, asked = self._chance, AlterUserScramCredentialsRequest
-        user, deleted = chance.choice(_USERS), chance.choice(list(ScramMechanism))
+        chance = self._chance
+        asked = AlterUserScramCredentialsRequest
+        user = chance.choice(_USERS)
+        deleted = chance.choice(list(ScramMechanism))
         requests = []
         for mechanism in ScramMechanism:
-            salt, iterations = chance.randbytes(20), chance.choice([4096, 5000])
+            salt = chance.randbytes(20)
+            iterations = chance.choice([4096, 5000])
             digest = mechanism.name.replace("_", "").lower()
             salted = hashlib.pbkdf2_hmac(digest, password_of(user).encode(), salt, iterations)
             upsertion = asked.ScramCredentialUpsertion(user, mechanism, iterations, salt, salted)
@@ -417,10 +435,12 @@ class History:
         await ask(self._cluster, key, AlterPartitionReassignmentsRequest(topics=[moved]))
 
     async def reassign(self) -> None:
-        (name, partition), brokers = self._some_partition(), self._kafka.running
+        (name, partition) = self._some_partition()
+        brokers = self._kafka.running
         if (count := self._topics[name].replication_factor) <= len(brokers):
             await self._move(name, partition, self._chance.sample(brokers, count))
-            key, request = ApiKey.LIST_PARTITION_REASSIGNMENTS, ListPartitionReassignmentsRequest()
+            key = ApiKey.LIST_PARTITION_REASSIGNMENTS
+            request = ListPartitionReassignmentsRequest()
             await until(lambda: ask(self._cluster, key, request), lambda seen: not seen.topics)
 
     async def elect(self) -> None:

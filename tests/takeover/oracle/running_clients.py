@@ -8,7 +8,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.takeover.oracle.clients import Record, client_settings, new_producer, send, transactional_producer
 from tests.waiting import PATIENCE, equal_to, eventually
 
-TOPIC, GROUP, OTHER_GROUP = "running", "running", "running in a transaction"
+TOPIC = "running"
+GROUP = "running"
+OTHER_GROUP = "running in a transaction"
 
 
 def _records(tag: str) -> list[Record]:

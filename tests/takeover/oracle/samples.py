@@ -42,20 +42,25 @@ def _write(name: str, content: dict[str, Any]) -> None:
 
 
 def _without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+    member.uid = 0
+    member.gid = 0
+    member.uname = ""
+    member.gname = ""
     return member
 
 
 async def _renew(root: Path) -> None:
     SAMPLES.mkdir(exist_ok=True)
     for name, seed in DIRECTORIES.items():
-        case, folder = Case.of(seed), root / str(seed)
+        case = Case.of(seed)
+        folder = root / str(seed)
         _write(name, await _recorded_view(case, folder))
         with tarfile.open(SAMPLES / f"{name}.tar.gz", "w:gz") as archive:
             for log_dir in (each for node in case.node_ids for each in case.log_dirs(folder / STOPPED, node)):
                 archive.add(log_dir, log_dir.relative_to(folder / STOPPED).as_posix(), filter=_without_owner)
     for name, seed in ZNODES.items():
-        case, folder = Case.of(seed), root / str(seed)
+        case = Case.of(seed)
+        folder = root / str(seed)
         view = await _recorded_view(case, folder)
         async with zookeeper_of(case, folder / STOPPED) as address:
             znodes = await asyncio.to_thread(copy_znodes, f"{address}{case.chroot}", PATIENCE)

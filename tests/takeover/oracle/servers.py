@@ -42,7 +42,10 @@ class Kafka:
     """The brokers of Apache Kafka. The exit of the context kills those that still run."""
 
     def __init__(self, case: Case, directory: Path, ports: Ports, zookeeper_address: str | None) -> None:
-        self._case, self._directory, self._ports, self._zookeeper = case, directory, ports, zookeeper_address
+        self._case = case
+        self._directory = directory
+        self._ports = ports
+        self._zookeeper = zookeeper_address
         self._running: dict[int, tuple[int, contextlib.AsyncExitStack]] = {}
 
     async def __aenter__(self) -> Kafka:
@@ -57,7 +60,8 @@ class Kafka:
 
     async def format(self) -> None:
         if not self._case.has_zookeeper:
-            jars, cluster_id = await jars_of(self._case.release), new_cluster_id()
+            jars = await jars_of(self._case.release)
+            cluster_id = new_cluster_id()
             for node in self._case.node_ids:
                 await format_storage(jars, self._properties(node, {}), cluster_id)
 
@@ -73,7 +77,8 @@ class Kafka:
         ready = b"] started" if self._case.has_zookeeper else b"Kafka Server started"
 
         async def start_broker(node: int) -> None:
-            properties, stack = self._properties(node, settings or {}), contextlib.AsyncExitStack()
+            properties = self._properties(node, settings or {})
+            stack = contextlib.AsyncExitStack()
             command = java(jars, "kafka.Kafka", str(properties), options=options)
             pid = await stack.enter_async_context(serving(command, properties.with_name("kafka.log"), ready))
             self._running[node] = pid, stack
@@ -134,7 +139,10 @@ class Nodes:
     """The nodes, with Kafka's settings. The exit of the context kills them."""
 
     def __init__(self, case: Case, directory: Path, ports: Ports, zookeeper_address: str | None) -> None:
-        self._case, self._directory, self._ports, self._zookeeper = case, directory, ports, zookeeper_address
+        self._case = case
+        self._directory = directory
+        self._ports = ports
+        self._zookeeper = zookeeper_address
         self._processes: list[ManagedProcess] = []
 
     async def __aenter__(self) -> Nodes:

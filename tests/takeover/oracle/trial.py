@@ -38,7 +38,8 @@ from tests.takeover.oracle.view import (
 )
 from tests.waiting import PATIENCE, until
 
-STOPPED, RECORDING = "stopped", "recording.json"
+STOPPED = "stopped"
+RECORDING = "recording.json"
 """The names of Kafka's directories as it has left them, and of the recording, in the folder of a seed."""
 
 
@@ -60,7 +61,8 @@ class Recording(msgspec.Struct, frozen=True):
 
 async def run_trial(case: Case, folder: Path, *, only_kafka: bool = False) -> str:
     """Run the missing halves of a seed in its folder, and summarize. Raises AssertionError or StartError."""
-    ports, clients = Ports.reserve(case), None
+    ports = Ports.reserve(case)
+    clients = None
     if case.has_running_clients or not (folder / RECORDING).exists():
         shutil.rmtree(folder, ignore_errors=True)
         recording, clients = await _run_history(case, folder / STOPPED, ports)
@@ -80,7 +82,8 @@ async def _first_view(case: Case, ports: Ports, recording: Recording) -> View:
 
     A kill may revive records that were just deleted. Which ones depends on the replica that comes to lead.
     """
-    bootstrap, hides_revived = ports.bootstrap, case.is_killed and case.nodes > 1
+    bootstrap = ports.bootstrap
+    hides_revived = case.is_killed and case.nodes > 1
     topics = await demote(bootstrap, recording.away) if recording.away else {}
     if case.nodes > 1:
         await elect_preferred_leaders(bootstrap)
@@ -218,7 +221,8 @@ async def _write_on(ports: Ports, before: View) -> View:
     after = await observe(ports.bootstrap)
     used_ids = {each[0] for name in names for each in before[f"producers of {name}"]}
     for name in names:
-        old, new = before[f"records of {name}"], after[f"records of {name}"]
+        old = before[f"records of {name}"]
+        new = after[f"records of {name}"]
         kept = [record for record in new if record[0] >= before[f"offsets of {name}"]["start"]]
         assert kept[: len(old)] == old, f"a write has changed the records of {name}"
         assert new[-1][5] == "new", f"{name} lacks the new record"

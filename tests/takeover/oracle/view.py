@@ -52,7 +52,8 @@ _SET_BY_CONTROLLERS = {"min.insync.replicas": "1"}
 """The controllers of Kafka 4, and ours, store this default for all brokers (KIP-966)."""
 _SOURCES = {ConfigResourceType.TOPIC: 1, ConfigResourceType.BROKER: 2, ConfigResourceType.GROUP: 8}
 _SOURCE_OF_ALL_BROKERS = 3
-_EARLIEST, _LATEST = -2, -1
+_EARLIEST = -2
+_LATEST = -1
 
 
 def password_of(user: str) -> str:
@@ -86,7 +87,8 @@ async def observe(
     async with ClusterClient(bootstrap, OPTIONS) as cluster:
         observer = _Observer(cluster)
         await until(observer.unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
-        view, reached = await observer.transactions(), reached or {}
+        view = await observer.transactions()
+        reached = reached or {}
         bounds = await until(
             observer.bounds, lambda seen: not _short_of(seen, reached), despite=FAILED_REQUESTS
         )
@@ -105,7 +107,8 @@ async def elect_preferred_leaders(bootstrap: str) -> None:
     """Let the first replica of each partition lead. Each replica has been compacted on its own."""
     async with ClusterClient(bootstrap, OPTIONS) as cluster:
         await until(_Observer(cluster).unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
-        request, harmless = ElectLeadersRequest(0, None), [ErrorCode.ELECTION_NOT_NEEDED]
+        request = ElectLeadersRequest(0, None)
+        harmless = [ErrorCode.ELECTION_NOT_NEEDED]
         await ask(cluster, ApiKey.ELECT_LEADERS, request, accepted=harmless)
         await until(
             lambda: cluster.metadata(None),
@@ -124,7 +127,8 @@ async def demote(bootstrap: str, brokers: Collection[int]) -> View:
         observer = _Observer(cluster)
         await until(observer.unsettled, lambda reasons: not reasons, despite=FAILED_REQUESTS)
         before = {key: value for key, value in (await observer.topics()).items() if key.startswith("topic ")}
-        asked, moves = AlterPartitionReassignmentsRequest.ReassignableTopic, []
+        asked = AlterPartitionReassignmentsRequest.ReassignableTopic
+        moves = []
         for topic in (await cluster.metadata(None)).topics:
             partitions = [
                 asked.ReassignablePartition(each.partition, sorted(each.replicas, key=brokers.__contains__))
@@ -177,12 +181,14 @@ def differences(expected: View, seen: View) -> list[str]:
     """A line for each subject that differs, unless Kafka is known to tell less than a node does."""
     lines = []
     for subject in sorted(expected.keys() | seen.keys()):
-        wanted, got = expected.get(subject), seen.get(subject)
+        wanted = expected.get(subject)
+        got = seen.get(subject)
         if subject == "transactions" and wanted is None:  # Kafka 2.8 cannot describe them
             continue
         if wanted is not None and got is not None:
             if subject == "settings of all brokers":
-                wanted, got = _SET_BY_CONTROLLERS | wanted, _SET_BY_CONTROLLERS | got
+                wanted = _SET_BY_CONTROLLERS | wanted
+                got = _SET_BY_CONTROLLERS | got
             elif subject.startswith("producers of "):
                 got = _without_forgotten_producers(got, wanted)
             elif subject.startswith("offsets of "):
@@ -201,7 +207,8 @@ def with_kept_transactions(expected: View, seen: View, were_open: View) -> View:
     """
     expected = dict(expected)
     for name, (start, _) in bounds_in(expected).items():
-        known, shown = expected[f"producers of {name}"], seen.get(f"producers of {name}", [])
+        known = expected[f"producers of {name}"]
+        shown = seen.get(f"producers of {name}", [])
         known_ids = {each[0] for each in known}
         forgotten = [each for each in were_open.get(name, []) if each[3] < start and each[0] not in known_ids]
         if kept := [each for each in forgotten if each in shown]:
@@ -305,7 +312,8 @@ class _Observer:
 
     async def stable(self, bounds: Bounds) -> dict[str, int]:
         """The last stable offset of each partition, but at least its start."""
-        leaders, offsets = _leaders(await self._cluster.metadata(None)), {}
+        leaders = _leaders(await self._cluster.metadata(None))
+        offsets = {}
         for name, (start, _) in bounds.items():
             partition = partition_of(name)
             offsets[name] = max(
@@ -325,7 +333,8 @@ class _Observer:
         leaders = _leaders(await self._cluster.metadata(None))
         view: View = {}
         for name in bounds:
-            partition, own = partition_of(name), records[f"records of {name}"]
+            partition = partition_of(name)
+            own = records[f"records of {name}"]
             leader = leaders[partition]
             times = sorted({record[3] + later for record in own[:: len(own) // 3 + 1] for later in (0, 1)})
             by_time = [(time, await self._offset(leader, partition, time)) for time in times]
@@ -415,7 +424,8 @@ class _Observer:
             }
         if any(each.name == "__share_group_state" for each in (await self._cluster.metadata(None)).topics):
             asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(QUEUE, None)
-            key, request = ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, DescribeShareGroupOffsetsRequest([asked])
+            key = ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS
+            request = DescribeShareGroupOffsetsRequest([asked])
             response = await ask_coordinator(self._cluster, CoordinatorType.GROUP, QUEUE, key, request)
             view[f"queue {QUEUE}"] = {
                 name: each.start_offset
@@ -443,7 +453,8 @@ class _Observer:
         return {"transactions": states}
 
     async def _transaction(self, name: str) -> dict[str, Any]:
-        key, request = ApiKey.DESCRIBE_TRANSACTIONS, DescribeTransactionsRequest([name])
+        key = ApiKey.DESCRIBE_TRANSACTIONS
+        request = DescribeTransactionsRequest([name])
         unused = [ErrorCode.TRANSACTIONAL_ID_NOT_FOUND]
         response = await ask_coordinator(
             self._cluster, CoordinatorType.TRANSACTION, name, key, request, unused
@@ -464,7 +475,8 @@ class _Observer:
         """Kafka 2.8 describes users by their URL-encoded names."""
         acls = await ask(self._cluster, ApiKey.DESCRIBE_ACLS, DescribeAclsRequest(*AclFilter()))
         quotas = await ask(self._cluster, ApiKey.DESCRIBE_CLIENT_QUOTAS, DescribeClientQuotasRequest())
-        key, everybody = ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, DescribeUserScramCredentialsRequest(None)
+        key = ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS
+        everybody = DescribeUserScramCredentialsRequest(None)
         users = await ask(self._cluster, key, everybody)
         return {
             "acls": sorted(

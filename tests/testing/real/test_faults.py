@@ -114,7 +114,8 @@ def test_a_slow_link_delays_both_directions(kafka: Cluster) -> None:
 @pytest.mark.kafka(brokers=3, controllers=3)
 @pytest.mark.linux
 def test_the_active_controller_and_a_coordinator_get_successors(kafka: Cluster) -> None:
-    coordinator, controller = kafka.coordinator("billing"), kafka.active_controller()
+    coordinator = kafka.coordinator("billing")
+    controller = kafka.active_controller()
     controller.cut()
     assert kafka.active_controller() in set(kafka.controllers) - {controller}
     coordinator.kill()
@@ -124,7 +125,8 @@ def test_the_active_controller_and_a_coordinator_get_successors(kafka: Cluster) 
 
 
 async def test_a_dead_cluster_explains_itself_and_returns_with_its_data(kafka: Cluster) -> None:
-    topic, lonely = kafka.topic(), kafka.topic(replicas=1)
+    topic = kafka.topic()
+    lonely = kafka.topic(replicas=1)
     async with kraft.connect(kafka.bootstrap_servers) as k:
         await k.topic(topic).send(b"before")
         kafka.leader(lonely).kill()
@@ -147,7 +149,8 @@ async def test_a_dead_cluster_explains_itself_and_returns_with_its_data(kafka: C
 
 @pytest.mark.linux
 def test_bad_arguments_are_refused(kafka: Cluster) -> None:
-    topic, broker = kafka.topic(), kafka.brokers[0]
+    topic = kafka.topic()
+    broker = kafka.brokers[0]
     for call, kind, message in [
         (lambda: kafka.topic(replicas=4), ClusterError, "Pass brokers=4"),
         (lambda: kafka.topic(topic), ClusterError, "cannot create topic .*TOPIC_ALREADY_EXISTS"),

@@ -28,7 +28,8 @@ pytestmark = pytest.mark.cluster
 @pytest.fixture
 def nothing_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    processes, threads = set(descendants(os.getpid())), set(threading.enumerate())
+    processes = set(descendants(os.getpid()))
+    threads = set(threading.enumerate())
     yield
     assert set(descendants(os.getpid())) <= processes
     assert set(threading.enumerate()) <= threads

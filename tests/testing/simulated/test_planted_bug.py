@@ -47,7 +47,8 @@ async def unacknowledged_output() -> None:
 
 async def each_order_is_billed_once(sim: Simulation, billing, may_double: bool = False) -> None:
     async with kraft.connect("localhost:9092") as k:
-        orders, invoices = k.topic("orders", value=int), k.topic("invoices", value=int)
+        orders = k.topic("orders", value=int)
+        invoices = k.topic("invoices", value=int)
         await orders.create(partitions=2)
         await invoices.create()
         sim.service(billing)

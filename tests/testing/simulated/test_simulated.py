@@ -49,7 +49,8 @@ class TestInClass:
     async def test_time_is_virtual_and_memory_is_fresh(self, sim: Simulation) -> None:
         self.runs += 1
         assert self.runs == 1
-        wall, steady = time.time(), monotonic()
+        wall = time.time()
+        steady = monotonic()
         await sim.elapse(7)
         assert (time.time() - wall, monotonic() - steady, sim.now) == pytest.approx((7, 7, 7))
         assert await asyncio.to_thread(int, "3") == 3
@@ -82,7 +83,8 @@ def test_the_lowest_failing_seed_is_reported_and_replays(monkeypatch: pytest.Mon
 def test_a_service_is_ended_and_restarted(fault, cleans_up: bool) -> None:
     @simulated(histories=1, faults={fault}, duration=60, brokers=1)
     async def test(sim: Simulation) -> None:
-        starts, ends = [], []
+        starts = []
+        ends = []
 
         async def service() -> None:
             starts.append(sim.now)
@@ -100,7 +102,8 @@ def test_a_service_is_ended_and_restarted(fault, cleans_up: bool) -> None:
 
 @simulated(histories=1, faults={"service-clock"}, duration=60, brokers=1)
 async def test_the_clock_of_a_service_jumps(sim: Simulation) -> None:
-    offset, jumped = time.time() - sim.now, asyncio.Event()
+    offset = time.time() - sim.now
+    jumped = asyncio.Event()
 
     async def service() -> None:
         await sim.until(lambda: abs(time.time() - sim.now - offset) > 0.5)

@@ -47,7 +47,8 @@ def mount_of(service: Service, path: str) -> Mount:
     """The origin of a container's path, by the innermost mount. The origin may not exist."""
     if (target := mount_point(service, path)) is None:
         return None
-    inside, mount = container_path(path), service.mounts[target]
+    inside = container_path(path)
+    mount = service.mounts[target]
     if isinstance(mount, Path):
         return mount / posixpath.relpath(inside, target)
     return mount if inside == target else None
@@ -55,7 +56,8 @@ def mount_of(service: Service, path: str) -> Mount:
 
 def content_of(service: Service, path: str) -> bytes | None:
     """The content of a small mounted file, or None. In a container, no link leads out of its mount."""
-    mount, top = mount_of(service, path), service.mounts.get(mount_point(service, path) or "")
+    mount = mount_of(service, path)
+    top = service.mounts.get(mount_point(service, path) or "")
     if not isinstance(mount, Path) or not isinstance(top, Path):
         return mount.encode() if isinstance(mount, str) else None
     try:
@@ -104,7 +106,8 @@ class ContainerFiles:
 
     def _write_copies(self, copied: CopiedFiles) -> None:
         """Scripts often try several places, so a file that nothing mounts is skipped under a condition."""
-        origin, target = container_path(copied.origin), copied.target
+        origin = container_path(copied.origin)
+        target = copied.target
         paths = islice(self._paths_in(posixpath.dirname(origin)), _MOST_FILES)
         found = [each for each in paths if fnmatchcase(each, origin)]
         if not found and (copied.is_certain or mount_point(self._service, origin) in self._service.origins):

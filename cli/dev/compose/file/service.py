@@ -141,7 +141,8 @@ class Service:
             found = _PORT.fullmatch(text)
             if found is None or any(int(each or 0) > 65535 for each in found.groups()[:4]):
                 raise node.place.mistake(f"{self.name}: {text!r} is not a port", 'Write it like "9092:9092".')
-            first, host = int(found[3]), int(found[1] or 0)
+            first = int(found[3])
+            host = int(found[1] or 0)
             if found[5] in {None, "tcp"}:
                 for port in range(first, int(found[4] or first) + 1):
                     ports.setdefault(port, []).append(host and host + port - first)
@@ -180,7 +181,9 @@ class Service:
                 is_bound = self._field(node, source, "type") == "bind"
                 is_read_only = self._field(node, source, "read_only").lower() == "true"
             elif found := _VOLUME.fullmatch(self._text(node, source)):
-                origin, target, is_bound = found[1], found[2], bool(_HOST_PATH.match(found[1]))
+                origin = found[1]
+                target = found[2]
+                is_bound = bool(_HOST_PATH.match(found[1]))
                 is_read_only = "ro" in (found[3] or "").split(",")
             else:
                 continue
@@ -192,9 +195,11 @@ class Service:
     @cached_property
     def command_line(self) -> list[str]:
         """The words of the entry point and the command. Empty if those of the base image run."""
-        entrypoint, command = self._words("entrypoint"), self._words("command")
+        entrypoint = self._words("entrypoint")
+        command = self._words("command")
         if entrypoint is None:  # the file's entry point also clears the image's command
-            entrypoint, command = self.built.entrypoint, self.built.command if command is None else command
+            entrypoint = self.built.entrypoint
+            command = self.built.command if command is None else command
         return [each for each in (*entrypoint, *(command or ())) if each]
 
     @cached_property
@@ -224,7 +229,9 @@ class Service:
     @cached_property
     def built(self) -> BuiltImage:
         """What the service's Dockerfile adds to its base image."""
-        context, file, inline = None, "Dockerfile", ""
+        context = None
+        file = "Dockerfile"
+        inline = ""
         arguments: dict[str, str | None] = {}
         for node, source in self._values("build"):
             if isinstance(node.value, str):

@@ -86,7 +86,8 @@ class _ScriptReader:
 
     def call(self, words: Sequence[str], depth: int, redirections: Mapping[str, str] = {}) -> None:
         """Note a command whose words are expanded, or follow it into its script."""
-        before, is_sourced = self._variables, words[:1] in (["source"], ["."], ["eval"])
+        before = self._variables
+        is_sourced = words[:1] in (["source"], ["."], ["eval"])
         while words and (words[0] in _WRAPPERS or _ASSIGNMENT.fullmatch(words[0])):
             self._assign(words[:1])
             words = words[1:]
@@ -111,7 +112,8 @@ class _ScriptReader:
         elif is_shell:
             self.call(operands, depth)
         elif (script := self._mounted_script(command.path)) is not None:
-            outer, self._arguments = self._arguments, command.arguments
+            outer = self._arguments
+            self._arguments = command.arguments
             self._read(_statements(script), depth + 1)
             self._arguments = outer
         else:
@@ -123,14 +125,17 @@ class _ScriptReader:
         return content.decode(errors="replace").replace("\r\n", "\n") if content and is_script else None
 
     def _read(self, statements: Sequence[Sequence[str]], depth: int) -> None:
-        position, is_reached, certainties = 0, self._is_certain, list(_certainties(statements))
+        position = 0
+        is_reached = self._is_certain
+        certainties = list(_certainties(statements))
         while position < len(statements):
             self._steps += 1
             if self._steps > _MOST_STEPS or depth > _DEEPEST:
                 reason = f"{self._service.name}: its scripts are too long or nested too deeply"
                 raise invalid(reason, "Create the topics with --apply.")
             self._is_certain = is_reached and certainties[position]
-            statement, position = statements[position], position + 1
+            statement = statements[position]
+            position = position + 1
             match list(dropwhile(_BEFORE_COMMAND.__contains__, statement)):
                 case ["for", name, "in", *values]:
                     end = _end_of_block(statements, position)
@@ -154,7 +159,8 @@ class _ScriptReader:
         self._is_certain = is_reached
 
     def _call_with_redirections(self, words: Sequence[str], depth: int) -> None:
-        redirections, others = {}, []
+        redirections = {}
+        others = []
         for word in words:
             if sign := re.match(">>?|<<", word):
                 redirections[sign[0]] = self._expanded(word[sign.end() :])
@@ -219,7 +225,8 @@ def _as_one_word(document: re.Match[str]) -> str:
 
 def _certainties(statements: Sequence[Sequence[str]]) -> Iterator[bool]:
     """Whether each statement runs if nothing fails: outside blocks, and not after `||` or a test's `&&`."""
-    blocks = groups = 0
+    blocks = 0
+    groups = 0
     follows_test = False
     for statement in statements:
         keywords = list(_leading_keywords(statement))

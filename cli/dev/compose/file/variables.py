@@ -33,16 +33,19 @@ def interpolate(
     """Replace `$NAME`, `${NAME}`, `${NAME:-default}` and their relatives. `$$` is a dollar sign."""
     if text.count("${") > _DEEPEST and _nesting(text) > _DEEPEST:
         raise place.mistake("the variables are nested too deeply", "Simplify the value.")
-    result, position = "", 0
+    result = ""
+    position = 0
     while found := _REFERENCE.search(text, position):
-        result, position = result + text[position : found.start()], found.end()
+        result = result + text[position : found.start()]
+        position = found.end()
         if found[1]:
             result += "$"
             continue
         expression = found[2]
         if expression is None:
             end = _closing_brace(text, position)
-            expression, position = text[position:end] if end >= 0 else "", end + 1
+            expression = text[position:end] if end >= 0 else ""
+            position = end + 1
         result += _value_of(expression, variables, place, on_unset)
         if len(result) > _LONGEST_VALUE:
             raise place.mistake("the value has more than 1 MiB", "Check its variables.")
@@ -76,7 +79,8 @@ def _closing_brace(text: str, start: int) -> int:
 
 
 def _nesting(text: str) -> int:
-    depth = deepest = 0
+    depth = 0
+    deepest = 0
     for brace in re.findall("[{}]", text):
         depth = depth + 1 if brace == "{" else max(0, depth - 1)
         deepest = max(deepest, depth)
@@ -95,7 +99,8 @@ def read_env_file(path: Path, variables: Mapping[str, str], *, is_raw: bool = Fa
         place = Place(str(path), text.count("\n", 0, position) + 1)
         if (entry := _ENTRY.match(text, position)) is None:
             raise place.mistake("the line is not NAME=VALUE", "Check its name and its quotes.")
-        name, position = entry["name"], entry.end()
+        name = entry["name"]
+        position = entry.end()
         if entry["literal"] is not None:
             values[name] = entry["literal"].replace("\\'", "'")
         elif entry["quoted"] is not None:

@@ -53,7 +53,8 @@ async def dispatch(
     console: ConsoleState, sessions: SessionStore | None, route: ApiRoute, request: web.Request
 ) -> web.StreamResponse:
     """Answer a request for `route`, or raise. With `sessions`, the user's own state replaces `console`."""
-    user, cookie = await _authenticate(console.options, request), read_cookie(request)
+    user = await _authenticate(console.options, request)
+    cookie = read_cookie(request)
     if sessions is None or route.needs is Audience.ANYONE:
         return await _answer(ApiCall(console, user, request.headers, sessions, cookie), route, request)
     session = sessions.of_cookie(cookie) or await _session_of_header(sessions, request, user.host)
@@ -75,7 +76,8 @@ async def _session_of_header(sessions: SessionStore, request: web.Request, addre
 
 
 async def _answer(call: ApiCall, route: ApiRoute, request: web.Request) -> web.StreamResponse:
-    console, options = call.console, call.console.options
+    console = call.console
+    options = call.console.options
     if route.writes and not options.writable:
         raise ApiError(403, "read_only", "the console is read-only", options.how_to_enable_writes)
     given = await read_arguments(route, request)
@@ -116,7 +118,8 @@ async def _authenticate(options: ConsoleOptions, request: web.Request) -> Consol
 async def _stream(request: web.Request, body: StreamedBody) -> web.StreamResponse:
     """Send the chunks. A failure before the first chunk is raised, and so gets its HTTP status."""
     response = web.StreamResponse(headers=SECURITY_HEADERS)
-    response.content_type, response.charset = body.media_type, "utf-8"
+    response.content_type = body.media_type
+    response.charset = "utf-8"
     response.headers["X-Accel-Buffering"] = "no"  # nginx would hold back the lines of a live tail
     if body.filename:
         response.headers["Content-Disposition"] = f'attachment; filename="{body.filename}"'

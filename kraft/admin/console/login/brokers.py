@@ -72,7 +72,8 @@ class BrokerLogin:
         """The mechanisms that the listener offers. Raises ApiError."""
         async with self._asking:
             if time.monotonic() - self._offered_at >= OFFER_SECONDS:
-                self._offered, self._offered_at = await self._ask_mechanisms(), time.monotonic()
+                self._offered = await self._ask_mechanisms()
+                self._offered_at = time.monotonic()
         return self._offered
 
     async def _ask_mechanisms(self) -> frozenset[str]:

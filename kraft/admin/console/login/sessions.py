@@ -38,7 +38,9 @@ class UserSession:
         self.key = key
         self.principal = principal
         self.console = console
-        self.began_at = self.checked_at = self.confirmed_at = now
+        self.began_at = now
+        self.checked_at = now
+        self.confirmed_at = now
         self.probe = LoginProbe(console.target)
         self.checking = asyncio.Lock()
         self.requests: dict[int, web.BaseRequest] = {}
@@ -77,7 +79,8 @@ class SessionStore:
 
     async def of_header(self, authorization: str, address: str) -> UserSession:
         """The session of an API caller, which the first request begins. Raises ApiError."""
-        credentials, key = credentials_of_header(authorization), self._key("header", authorization)
+        credentials = credentials_of_header(authorization)
+        key = self._key("header", authorization)
 
         # A known header waits for its turn too. Otherwise guesses could be tested against the sessions.
         async def find() -> UserSession:

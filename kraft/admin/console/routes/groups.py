@@ -93,7 +93,8 @@ async def get_groups(call: ApiCall, given: SampleChoice) -> GroupsPage:
     """
     view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
-    lags, gap_ms = watcher.traffic.group_lags, sample_times(view).gap_ms
+    lags = watcher.traffic.group_lags
+    gap_ms = sample_times(view).gap_ms
     lines = tuple(
         GroupLine(
             **asdict(ReadingGroup.of(each)),
@@ -115,7 +116,8 @@ async def get_group(call: ApiCall, given: _OneGroup) -> GroupPage:
 
     Also needs DESCRIBE on each of the group's topics.
     """
-    view, watcher = await call.console.sampling.view(), call.console.sampling.watcher
+    view = await call.console.sampling.view()
+    watcher = call.console.sampling.watcher
     group = await watcher.describe_group(given.group)
     call.require_on_topics(AclOperation.DESCRIBE, group.topics, "group")
     return GroupPage(group, tuple(watcher.traffic.group_lags.get(given.group, ())), sample_times(view))

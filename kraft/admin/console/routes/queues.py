@@ -105,7 +105,8 @@ async def get_queues(call: ApiCall, given: SampleChoice) -> QueuesPage:
     """
     view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
-    depths, gap_ms = watcher.traffic.group_lags, sample_times(view).gap_ms
+    depths = watcher.traffic.group_lags
+    gap_ms = sample_times(view).gap_ms
     lines = tuple(
         QueueLine(
             **{name: getattr(each, name) for name in QueueSummary.__struct_fields__},
@@ -124,7 +125,8 @@ async def get_queue(call: ApiCall, given: _OneQueue) -> QueuePage:
     Also needs DESCRIBE on each of the queue's topics. Settings and dead letters need DESCRIBE_CONFIGS on the
     group, and DESCRIBE on the dead letter topic.
     """
-    view, watcher = await call.console.sampling.view(), call.console.sampling.watcher
+    view = await call.console.sampling.view()
+    watcher = call.console.sampling.watcher
     queue = await watcher.describe_queue(given.queue)
     call.require_on_topics(AclOperation.DESCRIBE, queue.topics, "queue")
     history = tuple(watcher.traffic.group_lags.get(given.queue, ()))
@@ -140,7 +142,8 @@ async def get_depth(call: ApiCall, given: _SomeTopics) -> DepthList:
     queue = queue_of(await share_group(call.target, given.queue))
     call.require_on_topics(AclOperation.DESCRIBE, queue.topics, "queue")
     topics = [each for each in await fetch_topics(call.target) if call.may_describe("TOPIC", each.name)]
-    reader, only = call.console.sampling.delay_topics, [given.topic] if given.topic else []
+    reader = call.console.sampling.delay_topics
+    only = [given.topic] if given.topic else []
     found = await read_depths(call.target, reader, [queue], topics, DELAY_TOPIC_SECONDS, only=only)
     if only and not found.topics:
         reason = f"queue {given.queue!r} has no topic {given.topic!r}"
@@ -154,7 +157,8 @@ async def get_scheduled(call: ApiCall, given: _ScheduledSearch) -> ScheduledTask
     Also needs DESCRIBE on the queue's topics, and READ on their delay topics.
     """
     topics = await _readable_delay_topics(call, given)
-    reader, choice = call.console.sampling.delay_topics, TaskChoice(text=given.search)
+    reader = call.console.sampling.delay_topics
+    choice = TaskChoice(text=given.search)
     return await list_scheduled(reader, topics, choice, given.limit, DELAY_TOPIC_SECONDS)
 
 
@@ -164,7 +168,8 @@ async def preview_task_cancellation(call: ApiCall, given: _TaskIds) -> PlanPrevi
     Needs the permissions of the list, and WRITE on the topics and delay topics of these tasks.
     """
     topics = await _readable_delay_topics(call, given)
-    reader, plan = call.console.sampling.delay_topics, TaskCancellation((), ())
+    reader = call.console.sampling.delay_topics
+    plan = TaskCancellation((), ())
     if given.ids:
         plan = await plan_cancellation(reader, topics, TaskChoice(frozenset(given.ids)), SCAN_SECONDS)
     call.require_on_topics(AclOperation.WRITE, {each.delay_topic for each in plan.tasks}, "queue")

@@ -115,7 +115,8 @@ async def preview_registration(call: ApiCall, given: _NewSchema) -> PlanPreview[
 
     Needs WRITE on the topic after which the subject is named, and DESCRIBE for each reference.
     """
-    target, subject = call.target, given.subject
+    target = call.target
+    subject = given.subject
     if target.has_registry_url and call.console.options.login is not None:
         reason = "this registry knows only the console's login, and cannot check your permissions"
         raise ApiError(403, "denied", reason, "Use `kraft schemas register` with your own login.")
@@ -125,10 +126,8 @@ async def preview_registration(call: ApiCall, given: _NewSchema) -> PlanPreview[
         references = tuple([await find_reference(target, subject, each) for each in references])
     schema = SchemaText(SCHEMA_TYPES[given.format], tidied(given.schema), references=references)
     with call.console.examinations, translated():
-        plan, latest = (
-            await plan_registration(target, subject, schema),
-            await target.registry.version(subject),
-        )
+        plan = await plan_registration(target, subject, schema)
+        latest = await target.registry.version(subject)
         lines = (
             await changed_lines(latest, StoredSchema(schema.text, references=references)) if latest else ()
         )

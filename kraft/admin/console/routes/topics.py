@@ -104,7 +104,8 @@ async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:
     view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
     topics = tuple(each for each in watcher.topics.topics if call.may_describe("TOPIC", each.name))
-    rates, gap_ms = watcher.traffic.topic_rates, sample_times(view).gap_ms
+    rates = watcher.traffic.topic_rates
+    gap_ms = sample_times(view).gap_ms
     trends = {
         each.name: [point.records_per_second for point in trend(rates.get(each.name, ()), gap_ms)]
         for each in topics

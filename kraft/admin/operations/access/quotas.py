@@ -80,7 +80,8 @@ async def list_quotas(target: Target, matching: QuotaHolder | None = None) -> tu
         target, ApiKey.DESCRIBE_CLIENT_QUOTAS, DescribeClientQuotasRequest(), DescribeClientQuotasResponse
     )
     check(response.error_code, response.error_message, needs="DESCRIBE_CONFIGS")
-    limits, wanted = _limits_by_entity(response), (matching or QuotaHolder()).names.items()
+    limits = _limits_by_entity(response)
+    wanted = (matching or QuotaHolder()).names.items()
     return tuple(
         ClientQuotas(each, limits[each]) for each in sorted(limits, key=str) if wanted <= each.names.items()
     )

@@ -85,7 +85,8 @@ async def plan_password(
 
 async def set_credential(target: Target, credential: UserCredential, password: str) -> None:
     """Create or replace a credential. Kafka accepts only one change of a user in a request."""
-    (code, digest), salt = _MECHANISMS[credential.mechanism], secrets.token_bytes(_SALT_BYTES)
+    (code, digest) = _MECHANISMS[credential.mechanism]
+    salt = secrets.token_bytes(_SALT_BYTES)
     salted = hashlib.pbkdf2_hmac(digest, password.encode(), salt, credential.iterations)
     upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
         credential.user, code, credential.iterations, salt, salted
@@ -97,7 +98,8 @@ async def plan_user_deletion(
     target: Target, user: str, mechanisms: Sequence[str] = ()
 ) -> tuple[UserCredential, ...]:
     """The credentials to delete: those of `mechanisms`, or else all credentials of the user."""
-    chosen, credentials = parse_mechanisms(mechanisms), await list_credentials(target)
+    chosen = parse_mechanisms(mechanisms)
+    credentials = await list_credentials(target)
     existing = {each.mechanism: each for each in credentials if each.user == user}
     if not existing:
         raise not_found("user", user, (each.user for each in credentials))

@@ -154,7 +154,8 @@ def _acls(acls: Iterable[Acl]) -> Iterator[Document]:
 
 def _short_entry(group: Sequence[Acl]) -> Document | None:
     """None if the short form cannot say exactly these ACLs, as for a literal name that ends in `*`."""
-    first, operations = group[0], [each.operation for each in group]
+    first = group[0]
+    operations = [each.operation for each in group]
     name = first.resource_name + ("*" if first.pattern == "prefixed" else "")
     resources: dict[str, Document] = {kind: {key: name} for key, kind in ACL_RESOURCES.items()}
     if (name, first.resource_type) == (CLUSTER_NAME, "cluster"):

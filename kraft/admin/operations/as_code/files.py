@@ -41,10 +41,13 @@ _LIMITS: Final = {PARTITIONS: MAX_PARTITIONS, REPLICATION_FACTOR: MAX_REPLICATIO
 
 def read_inventory(texts: Iterable[tuple[str, str]]) -> Inventory:
     """The resources of files, each given as its name and its text."""
-    inventory, ignored, last = Inventory(), list[str](), ""
+    inventory = Inventory()
+    ignored = list[str]()
+    last = ""
     files: list[tuple[set[Kind], list[str]]] = []
     for last, text in texts:
-        kinds, patterns = set[Kind](), list[str]()
+        kinds = set[Kind]()
+        patterns = list[str]()
         for document in read_documents(text, last):
             entries = {key: each for key, each in document.entries("the file").items() if key[:2] != "x-"}
             fields = Node(document.place, entries).fields("the file", (*SECTIONS, "scope", "ignore"))

@@ -73,7 +73,8 @@ def _setting(key: str, node: Node) -> Any:
 
 
 def _values(address: str, settings: MirrorSettings) -> dict[str, str]:
-    values, defaults = {SOURCE: address.replace(" ", "")}, MirrorSettings()
+    values = {SOURCE: address.replace(" ", "")}
+    defaults = MirrorSettings()
     for key, field in _FIELDS.items():
         value = getattr(settings, field)
         if value != getattr(defaults, field) or key == "topics":

@@ -18,7 +18,9 @@ from kraft.admin.operations.topics.mirrored import (
 
 def without_mirrored(steps: Iterable[Step], listing: MirrorListing) -> tuple[list[Step], list[str]]:
     """The steps that no mirror undoes, and the warnings of the other steps."""
-    topics, kept, warnings = read_only_topics(listing), [], []
+    topics = read_only_topics(listing)
+    kept = []
+    warnings = []
     copiers = {
         kind: mirror.name
         for mirror in listing.mirrors

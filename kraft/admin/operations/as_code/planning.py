@@ -90,7 +90,8 @@ def topic_work(plan: ClusterPlan) -> TopicWork:
     """Sort the creations and alterations of topics."""
     work = TopicWork([], {}, {}, {}, {}, {})
     for step in plan.of(Kind.TOPIC, Action.CREATE, Action.ALTER):
-        topic = work.resources[step.resource.name] = step.resource
+        topic = step.resource
+        work.resources[step.resource.name] = topic
         if step.action is Action.CREATE:
             partitions, factor = (int(topic.values.get(key, -1)) for key in COUNTS)
             work.new.append(new_topic(topic.name, partitions, factor, topic.configs))
@@ -116,7 +117,8 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
     for kind, error in snapshot.unsupported.items():
         for resource in wanted.of_kind(kind):
             raise located(error, resource)
-    (steps, deletions), schemas = compare(wanted, snapshot.inventory), await plan_schemas(target, wanted)
+    (steps, deletions) = compare(wanted, snapshot.inventory)
+    schemas = await plan_schemas(target, wanted)
     differences = Differences(steps + schemas.steps, deletions + schemas.deletions)
     plan = _draft(differences, await visible_mirrors(target), prune=prune)
     plan.warnings += (*snapshot.gaps, *schemas.warnings)
@@ -213,7 +215,8 @@ def located(error: OperationError, resource: Resource) -> OperationError:
 
 async def _explained(target: Target, error: OperationError, resource: Resource) -> OperationError:
     """A refusal before any change. A refused value is a mistake in the file, and may be a misspelt key."""
-    explained, key = located(error, resource), _key_at_fault(error, resource)
+    explained = located(error, resource)
+    key = _key_at_fault(error, resource)
     if error.kind is FailureKind.REFUSED:
         explained.kind = FailureKind.INVALID
     if resource.kind is Kind.TOPIC and error.code is ErrorCode.INVALID_CONFIG:

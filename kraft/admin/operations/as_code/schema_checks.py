@@ -24,9 +24,11 @@ async def check_planned(
     find: VersionFinder,
 ) -> Sequence[str]:
     """Raise the refusal as OperationError, and return the warnings. `find` also knows planned versions."""
-    level, lenient = config["compatibility"], config["policy"] == "LENIENT"
+    level = config["compatibility"]
+    lenient = config["policy"] == "LENIENT"
     directions = [each for each in Direction if level.startswith((each, "FULL"))]
-    refusals, warnings = list[str](), list[str]()
+    refusals = list[str]()
+    warnings = list[str]()
     try:
         parsed = await _parsed(subject, new, find, is_stored=False)
         if directions:

@@ -27,7 +27,8 @@ def read_subject(name: str, node: Node) -> Resource:
     """The subject of an entry, which may be only a version, a file's name, or a list of these."""
     with at(node.place):
         check_subject(name)
-    fields, values = {"versions": node}, {}
+    fields = {"versions": node}
+    values = {}
     if isinstance(node.value, dict):
         fields = node.fields(f"subject {name}", (*CONFIG_DEFAULTS, "versions", *_VERSION_KEYS), _SYNONYMS)
     for key in (each for each in CONFIG_DEFAULTS if each in fields):
@@ -68,13 +69,15 @@ def _version(node: Node) -> ListedVersion:
         raise node.place.mistake("a version needs either a file or a schema", "Write `file: order.avsc`.")
     if "file" in fields:
         path = Path(node.place.file).parent / fields["file"].text("file")
-        text, form = _file_text(path, fields["file"]), str(SUFFIXES.get(path.suffix.lower(), ""))
+        text = _file_text(path, fields["file"])
+        form = str(SUFFIXES.get(path.suffix.lower(), ""))
     elif isinstance(fields["schema"].value, dict | list):
         raise fields["schema"].place.mistake(
             "the schema must be a string", "Write `schema: |` above the text."
         )
     else:
-        text, form = fields["schema"].text("schema"), "avro"
+        text = fields["schema"].text("schema")
+        form = "avro"
     form = fields["format"].text("format").lower() if "format" in fields else form
     if (schema_type := (SCHEMA_TYPES | {"json": "JSON"}).get(form)) is None:
         advice = f"Write `format:` with one of {', '.join(SCHEMA_TYPES)}."

@@ -182,7 +182,8 @@ class _Planner:
         )
 
     async def _number_of(self, name: str, listed: ListedVersion) -> int:
-        references, has_new_reference = [], False
+        references = []
+        has_new_reference = False
         for each in listed.schema.references or ():
             entry = self._entry(subject := referenced_subject(name, each), each.version)
             number = self._numbers[entry] if entry else (await self._version(subject, each.version)).version
@@ -198,7 +199,8 @@ class _Planner:
         return self._known[key]
 
     async def _check(self, name: str, schema: StoredSchema, *, has_new_reference: bool) -> Sequence[str]:
-        target, context = self._target, context_of(name)
+        target = self._target
+        context = context_of(name)
         is_checkable = self._stored[name] or not target.has_registry_url
         if is_checkable and not (has_new_reference or self._changes[name] or self._changes.get(context)):
             return await check_successor(target, name, schema)
@@ -209,7 +211,8 @@ class _Planner:
         return await check_planned(name, schema, self._stored[name], config, self._version)
 
     async def _add(self, name: str, schema: StoredSchema, place: Place) -> int:
-        earlier, taken = self._stored[name], await self._target.registry.versions(name, deleted=True)
+        earlier = self._stored[name]
+        taken = await self._target.registry.versions(name, deleted=True)
         number = max((0, *taken, *(each.version for each in earlier))) + 1
         before = compared_text(earlier[-1]) if earlier else None
         self._changes[name].append(ValueChange(f"version {number}", before, compared_text(schema)))

@@ -71,7 +71,9 @@ async def take_snapshot(
         gaps.extend(found.gaps)
         return [Resource(kind, each.name, _own_values(each, found.scope)) for each in found.resources]
 
-    inventory, unsupported, ordered = Inventory(), {}, [each for each in Kind if each in kinds]
+    inventory = Inventory()
+    unsupported = {}
+    ordered = [each for each in Kind if each in kinds]
     for kind, found in zip(ordered, await asyncio.gather(*map(read, ordered)), strict=True):
         if isinstance(found, list):
             inventory.kinds.add(kind)
@@ -114,7 +116,8 @@ async def _topic_configs(target: Target, names: Sequence[str]) -> dict[str, dict
 
     A broker describes some forty keys of each topic, so the brokers share the topics between them.
     """
-    brokers, requests = sorted(target.cluster.brokers), {}
+    brokers = sorted(target.cluster.brokers)
+    requests = {}
     for index, broker in enumerate(brokers[: len(names)]):
         requests[broker] = describe_request(ConfigScope.TOPIC, names[index :: len(brokers)], ())
         requests[broker].include_synonyms = False

@@ -151,7 +151,8 @@ class _Builder:
             yield self._node(event, depth + 1)
 
     def _node(self, event: yaml.NodeEvent, depth: int) -> Node:
-        place, before = Place(self._file, event.start_mark.line + 1 if event.start_mark else 1), self._count
+        place = Place(self._file, event.start_mark.line + 1 if event.start_mark else 1)
+        before = self._count
         self._count += 1
         if depth > MAX_DEPTH or self._count > MAX_NODES:
             raise place.mistake("the file is nested too deeply, or has too many values", "Simplify the file.")

@@ -44,14 +44,17 @@ async def create_restore_point(
     Gives up after `patience` seconds with a problem, or without progress. Known damage is such a problem.
     """
     waiting = _Patience(patience, "The brokers keep trying. See `kraft backups status`.")
-    ticket, size, standstill = "", 0, ""
+    ticket = ""
+    size = 0
+    standstill = ""
     while True:
         before = size
         try:
             created = await ask(target, CREATE_BACKUP, CreateBackup(ticket, despite_damage))
             if created.restore_point is not None:
                 return created.restore_point
-            ticket, problems = created.ticket, problem_lines(created.problems)
+            ticket = created.ticket
+            problems = problem_lines(created.problems)
             standstill = (
                 created.problems[0].message if created.problems else "the upload has not finished yet"
             )

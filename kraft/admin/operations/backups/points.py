@@ -106,16 +106,18 @@ async def verify_point(
         if not (matching := [name for name in sizes if fnmatchcase(name, pattern)]):
             raise not_found("topic", pattern, sizes, "See `kraft backups describe`.")
         chosen.update(matching)
-    total, step = (
-        sum(sizes[topic] for topic in chosen),
-        VerifyStep(content.catalog, tuple(sorted(chosen)) if topics else ()),
-    )
-    size, count, damages, warnings = 0, 0, list[Damage](), list[str]()
+    total = sum(sizes[topic] for topic in chosen)
+    step = VerifyStep(content.catalog, tuple(sorted(chosen)) if topics else ())
+    size = 0
+    count = 0
+    damages = list[Damage]()
+    warnings = list[str]()
     if left_out := [topic.name for topic in content.topics if topic.is_left_out and topic.name in chosen]:
         warnings.append(f"the point has no records of {', '.join(left_out)}, because of backup.enable=false")
     while True:
         done = await reader.verify(step)
-        size, count = size + done.size, count + len(done.damages)
+        size = size + done.size
+        count = count + len(done.damages)
         damages += done.damages[: MAX_DAMAGES - len(damages)]
         warnings += [warning for warning in done.warnings if warning not in warnings]
         on_progress(size, total)

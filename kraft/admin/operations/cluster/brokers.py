@@ -33,7 +33,8 @@ class BrokerDetail(msgspec.Struct, frozen=True):
 async def describe_broker(target: Target, broker_id: int) -> BrokerDetail:
     """Describe a broker. The details of a dead broker are a gap."""
     overview = await describe_cluster(target)
-    node, are_listed = _find(overview, broker_id), overview.partitions is not None
+    node = _find(overview, broker_id)
+    are_listed = overview.partitions is not None
     if node is None:
         raise not_found("broker", str(broker_id), ())
     try:

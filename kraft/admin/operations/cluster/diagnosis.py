@@ -96,7 +96,8 @@ def unfollowed_leaders(partitions: Iterable[Partition], live: Collection[int]) -
     No follower is in sync with such a leader. Either several lag, or the one follows another leader well.
     """
     behind: dict[int, set[int]] = {}
-    followed, following = set[int](), set[int]()
+    followed = set[int]()
+    following = set[int]()
     for each in partitions:
         if each.leader in live:
             if len(each.isr) > 1:
@@ -170,7 +171,8 @@ def _of_controllers(survey: Survey) -> Iterator[Symptom]:
         )
         return
     down = [voter for voter in quorum.voters if is_down(quorum, voter)]
-    up, needed = len(quorum.voters) - len(down), len(quorum.voters) // 2 + 1
+    up = len(quorum.voters) - len(down)
+    needed = len(quorum.voters) // 2 + 1
     for voter in down:
         yield Symptom(
             Health.DEGRADED,

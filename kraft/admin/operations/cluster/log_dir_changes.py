@@ -101,7 +101,8 @@ async def plan_homes(target: Target, homes: ReplicaHomes) -> list[DirectoryMoves
     moves: dict[int, list[DirectoryMove]] = {}
     for (broker, path), keys in homes.items():
         directories = (await list_log_dirs(target, [broker])).directories
-        home, wanted = _named(directories, path), set(keys)
+        home = _named(directories, path)
+        wanted = set(keys)
         wanted -= {(each.topic, each.partition) for each in home.replicas if not each.is_future}
         if wanted:
             _usable(home)

@@ -228,7 +228,8 @@ def _brokers(survey: Survey, partitions: Sequence[Partition]) -> dict[int, NodeO
     in_sync = Counter(node for each in partitions for node in each.isr)
     nodes = {node: NodeOverview(node, ("broker",), "down") for node in replicas}
     for each in survey.brokers:
-        state, address = broker_state(survey, each), address_of(each.host, each.port)
+        state = broker_state(survey, each)
+        address = address_of(each.host, each.port)
         nodes[each.node_id] = NodeOverview(
             each.node_id, ("broker",), state, address=address, rack=each.rack or None, machine=each.machine
         )

@@ -114,7 +114,8 @@ async def remove_strays(target: Target, broker: int, strays: Sequence[StrayRepli
 
 
 async def _ask[A](target: Target, broker: int, call: PrivateCall[A, Strays], argument: A) -> Strays:
-    subject, otherwise = "list of stray logs", "Look for `*-stray` in each broker's log directories."
+    subject = "list of stray logs"
+    otherwise = "Look for `*-stray` in each broker's log directories."
     return await ask_private(target, call, argument, subject=subject, otherwise=otherwise, broker_id=broker)
 
 

@@ -143,7 +143,8 @@ class Surveyor:
 
     async def close(self) -> None:
         """Disconnect. A later survey connects again."""
-        clients, self._clients = self._clients, {}
+        clients = self._clients
+        self._clients = {}
         async with AsyncExitStack() as closing:  # continues after a cancellation
             for client in clients.values():
                 closing.push_async_callback(client.close)
@@ -210,7 +211,8 @@ class Surveyor:
         return None if response.error_code else bytes(response.reply)
 
     async def _survey_from(self, source: str, registry: _Registry, topics_of: Survey | None) -> Survey:
-        cluster_id, brokers = registry.cluster_id, registry.brokers
+        cluster_id = registry.cluster_id
+        brokers = registry.brokers
         addresses = {each.node_id: address_of(each.host, each.port) for each in brokers}
         self._advertised = list(addresses.values())
         async with asyncio.TaskGroup() as group:
@@ -223,7 +225,9 @@ class Surveyor:
             reused = topics_of and (topics_of.topics, topics_of.min_isr, topics_of.hides_topics)
             patience = 0.0 if registry.is_disconnected else LISTING_TIMEOUT
             found = reused or await self._try(source, _topics, patience)
-        unreachable, disconnected, versions = {}, set(), dict(registry.versions)
+        unreachable = {}
+        disconnected = set()
+        versions = dict(registry.versions)
         for node_id in addresses:
             each = probes[node_id].result() if node_id in probes else registry
             if isinstance(each, Unknown):
@@ -274,7 +278,8 @@ class Surveyor:
 
     async def _find_source(self) -> tuple[str, _Registry]:
         """The previous source, or else the first known address that responds."""
-        source, self._source = self._source, None
+        source = self._source
+        self._source = None
         if source is not None and not isinstance(found := await self._try(source, _brokers), Unknown):
             return source, found
         addresses = dict.fromkeys([*self._bootstrap.split(","), *self._advertised])

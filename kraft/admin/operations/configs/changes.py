@@ -53,7 +53,8 @@ DESCRIBED_WHILE_SET: Final = frozenset(
 _OF_A_LISTENER: Final = "listener.name."
 """The prefix of further valid keys that the brokers do not describe."""
 _MAX_MISTAKES: Final = 10
-_SET, _DELETE = 0, 1
+_SET = 0
+_DELETE = 1
 
 
 class ConfigChange(msgspec.Struct, frozen=True):
@@ -107,7 +108,8 @@ async def plan_config_change(
         (await describe_configs(target, ConfigScope.BROKER)).resources if scope is ConfigScope.CLUSTER else ()
     )
     known = {each.key: each for resource in (*brokers, *resources) for each in resource.configs}
-    names, doubts = [each.name for each in resources], tiny_values(values)
+    names = [each.name for each in resources]
+    doubts = tiny_values(values)
     values = await _validated(target, scope, names, values, values if force else known)
     losses = await record_losses(target, scope, dict.fromkeys(names, values))
     secret = {key: known[key].sensitive if key in known else key not in DESCRIBED_WHILE_SET for key in values}

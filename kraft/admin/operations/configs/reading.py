@@ -138,7 +138,8 @@ async def describe_configs(
 async def topic_values(target: Target, names: Sequence[str], keys: Sequence[str]) -> ConfigList:
     """Describe `keys` of listed topics, without defaults. A failed topic is a gap."""
     request = describe_request(ConfigScope.TOPIC, names, keys)
-    request.include_synonyms, denied = False, ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    request.include_synonyms = False
+    denied = ErrorCode.TOPIC_AUTHORIZATION_FAILED
     results = await _ask_in_parts(target, request)
     failures = (
         denial(denied, "DESCRIBE_CONFIGS", "the configs of some topics are unknown")
@@ -260,7 +261,8 @@ async def all_names(target: Target, scope: ConfigScope) -> list[str]:
         case ConfigScope.BROKER:
             await fetch_topics(target, ())
             return [str(each) for each in sorted(target.cluster.brokers)]
-    request, since = ListConfigResourcesRequest([scope.resource_type]), int(scope is ConfigScope.GROUP)
+    request = ListConfigResourcesRequest([scope.resource_type])
+    since = int(scope is ConfigScope.GROUP)
     listed = await ask_any(
         target, ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse, since=since
     )

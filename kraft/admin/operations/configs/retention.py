@@ -30,7 +30,9 @@ from kraft.admin.operations.units import format_duration, format_size
 from kraft.client.cluster import CachedTopic
 from kraft.process.clock import SystemClock
 
-_POLICY, _TIME, _SIZE = "cleanup.policy", "retention.ms", "retention.bytes"
+_POLICY = "cleanup.policy"
+_TIME = "retention.ms"
+_SIZE = "retention.bytes"
 _TIERED: Final = "remote.storage.enable"
 _BACKUP_TIME: Final = "backup.retention.ms"
 _EARLIEST_LOCAL: Final = -4
@@ -116,7 +118,9 @@ async def _stricter_limits(
     request = describe_request(ConfigScope.TOPIC, names, list(CLEANUP_DEFAULTS))
     stricter = {}
     for result in (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results:
-        before, after, new = dict(CLEANUP_DEFAULTS), dict(CLEANUP_DEFAULTS), values[result.resource_name]
+        before = dict(CLEANUP_DEFAULTS)
+        after = dict(CLEANUP_DEFAULTS)
+        new = values[result.resource_name]
         for entry in (each for each in result.configs if each.name in CLEANUP_DEFAULTS):
             before[entry.name] = entry.value or ""
             value = new.get(entry.name, before[entry.name])
@@ -177,7 +181,8 @@ async def _beyond_limits(
     limits: Mapping[str, Mapping[str, float]],
 ) -> dict[PartitionKey, int]:
     """The number of each partition's offsets that are too old, beyond the size, or no longer readable."""
-    lost, now_ms = dict.fromkeys(held, 0), SystemClock().wall_ms()
+    lost = dict.fromkeys(held, 0)
+    now_ms = SystemClock().wall_ms()
     by_age: dict[float, list[PartitionKey]] = {}
     for key in held:
         by_age.setdefault(limits[key[0]].get(_TIME, math.inf), []).append(key)
@@ -200,14 +205,17 @@ async def _log_sizes(
     target: Target, topics: list[CachedTopic], held: Mapping[PartitionKey, range]
 ) -> dict[PartitionKey, float]:
     """The bytes of whole logs; infinite if unknown. A remote record counts with an average size."""
-    on_disks, storage = await replica_sizes(target, topics), await topic_storage(target, topics, {})
+    on_disks = await replica_sizes(target, topics)
+    storage = await topic_storage(target, topics, {})
     sizes = {key: max(on_disks.sizes.get(key, {}).values(), default=math.inf) for key in held}
     tiered = [key for key in held if key[0] in storage and storage[key[0]].is_tiered]
-    in_bucket, records = await bucket_sizes(target, on_disks) if tiered else {}, Counter[str]()
+    in_bucket = await bucket_sizes(target, on_disks) if tiered else {}
+    records = Counter[str]()
     for key in tiered:
         records[key[0]] += len(held[key])
     for key, first in (await _local_starts(target, topics, tiered)).items():
-        remote, local = max(0, first - held[key].start), held[key].stop - first
+        remote = max(0, first - held[key].start)
+        local = held[key].stop - first
         if key[0] in in_bucket:
             sizes[key] += remote * in_bucket[key[0]] / records[key[0]]
         elif remote:  # Apache Kafka does not tell the remote size

@@ -37,9 +37,11 @@ def backup(evidence: Evidence) -> Iterator[Finding]:
         "A first upload can take a long time."
     )
     if glance.age_ms is None:
-        rule, summary = "backup-missing", "The cluster has no restore point."
+        rule = "backup-missing"
+        summary = "The cluster has no restore point."
     else:
-        rule, summary = "backup-old", f"The newest restore point is {format_age(glance.age_ms)} old."
+        rule = "backup-old"
+        summary = f"The newest restore point is {format_age(glance.age_ms)} old."
     yield Finding(rule, "warning", summary, (glance.url,), advice, _STATUS)
     behind = tuple(
         f"{topic.name} ({counted(topic.behind, 'partition')})" for topic in status.topics if topic.behind

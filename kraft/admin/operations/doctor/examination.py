@@ -151,8 +151,11 @@ async def examine_cluster(
 
     A live view passes its `history` of commits, so that the doctor agrees with the view's marks.
     """
-    clock, coverage = SystemClock(), Coverage()
-    began_ms, survey, ended_ms = clock.wall_ms(), await take_survey(target), clock.wall_ms()
+    clock = SystemClock()
+    coverage = Coverage()
+    began_ms = clock.wall_ms()
+    survey = await take_survey(target)
+    ended_ms = clock.wall_ms()
     evidence = Evidence(
         overview_of(survey),
         target.address,
@@ -192,7 +195,9 @@ async def _with_details(
     target: Target, evidence: Evidence, history: StallTracker | None, coverage: Coverage
 ) -> Evidence:
     """Add the evidence on topics, disks and groups."""
-    topics, limits, attempt = evidence.topics, evidence.limits, coverage.attempt
+    topics = evidence.topics
+    limits = evidence.limits
+    attempt = coverage.attempt
     rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
         attempt(Source.WATCH, lambda: _count_rebalances(target, limits.observe_ms / 1000)),
         asyncio.gather(
@@ -326,7 +331,8 @@ async def _with_queues(
 async def _observed_groups(
     target: Target, evidence: Evidence, history: StallTracker | None, coverage: Coverage
 ) -> GroupList:
-    listed, limits = await list_groups(target, topics=evidence.topics), evidence.limits
+    listed = await list_groups(target, topics=evidence.topics)
+    limits = evidence.limits
     coverage.note(Source.GROUPS, listed.gaps)
     groups = await observe_groups(
         target, listed.groups, limits.watch_ms, limits.stuck_after_ms, history=history
@@ -346,7 +352,8 @@ async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
     if not seconds:
         return {}
     now = asyncio.get_running_loop().time
-    began, pauses = now(), max(_FEWEST_PAUSES, math.ceil(seconds / _LONGEST_PAUSE))
+    began = now()
+    pauses = max(_FEWEST_PAUSES, math.ceil(seconds / _LONGEST_PAUSE))
     active = (await list_groups(target, lag=False, where=lambda each: each.is_active)).groups
     brokers = {each.group_id: each.coordinator for each in active}
     coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, target.broker_timeout)

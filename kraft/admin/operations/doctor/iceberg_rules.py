@@ -17,7 +17,8 @@ _STATUS: Final = "kraft iceberg status"
 
 def tables(evidence: Evidence) -> Iterator[Finding]:
     """Finds tables that fail, that are far behind, or that lack records."""
-    found, now_ms = evidence.iceberg_tables, evidence.now_ms
+    found = evidence.iceberg_tables
+    now_ms = evidence.now_ms
     if failing := tuple(f"{table.topic}: {table.problem}" for table in found if table.problem):
         summary = f"{counted(len(failing), 'Iceberg table')} cannot be written."
         advice = "Fix the cause: the writers retry automatically. Retention waits for iceberg.max.lag.ms."

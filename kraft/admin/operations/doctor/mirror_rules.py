@@ -171,5 +171,6 @@ def _about(
     advice: str,
     severity: Severity = "warning",
 ) -> Finding:
-    summary, command = f"Mirror {mirror.name} {predicate}.", f"kraft mirrors describe {mirror.name}"
+    summary = f"Mirror {mirror.name} {predicate}."
+    command = f"kraft mirrors describe {mirror.name}"
     return Finding(rule, severity, summary, tuple(subjects), advice, command)

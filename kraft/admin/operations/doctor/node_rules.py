@@ -104,7 +104,8 @@ def addresses(evidence: Evidence) -> Iterator[Finding]:
         if each.state in ("up", "unreachable")
     }
     is_remote = not evidence.bootstrap.startswith(_LOCAL_HOSTS)
-    dead, local = [], []
+    dead = []
+    local = []
     for broker, address in live.items():
         if broker in evidence.unreachable:
             dead.append(f"broker {broker} at {address} ({evidence.unreachable[broker]})")
@@ -159,9 +160,9 @@ def versions(evidence: Evidence) -> Iterator[Finding]:
 def disks(evidence: Evidence) -> Iterator[Finding]:
     """Finds failed and nearly full disks."""
     if failed := tuple(f"broker {each.broker} {each.path}" for each in evidence.directories if each.error):
-        summary, advice = (
-            f"{counted(len(failed), 'disk')} offline.",
-            "Repair the disk, and restart its broker. Replace it only if other replicas have the records.",
+        summary = f"{counted(len(failed), 'disk')} offline."
+        advice = (
+            "Repair the disk, and restart its broker. Replace it only if other replicas have the records."
         )
         yield Finding("disk-failed", "critical", summary, failed, advice, "kraft log-dirs")
     limit = evidence.limits.max_disk_percent
@@ -222,7 +223,8 @@ def strays(evidence: Evidence) -> Iterator[Finding]:
     if holders := [each for each in other_strays if each.strays]:
         limit = evidence.limits.max_disk_percent
         is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
-        number, size = sum(each.strays for each in holders), sum(each.stray_size for each in holders)
+        number = sum(each.strays for each in holders)
+        size = sum(each.stray_size for each in holders)
         summary = f"{counted(number, 'stray log')} of {format_size(size)}, which no replica uses."
         subjects = tuple(
             f"broker {each.broker} {each.path} ({format_size(each.stray_size)})" for each in holders
@@ -255,21 +257,17 @@ def certificates(evidence: Evidence) -> Iterator[Finding]:
             for each in due
         )
         if any((each.authority_expires_ms or deadline) < deadline for each in due):
-            verb, advice = (
-                "rollover",
-                (
-                    "The certificate authority expires too, so a renewal does not help. Replace the "
-                    "authority. After `--secure`, run `kraft certificates rollover start --dir "
-                    "DATA/certificates` on one node, and give the clients its ca.pem."
-                ),
+            verb = "rollover"
+            advice = (
+                "The certificate authority expires too, so a renewal does not help. Replace the "
+                "authority. After `--secure`, run `kraft certificates rollover start --dir "
+                "DATA/certificates` on one node, and give the clients its ca.pem."
             )
         else:
-            verb, advice = (
-                "renew",
-                (
-                    "Renew each certificate: clients cannot connect after it expires. "
-                    "`kraft certificates renew` renews the certificates that its own CA issued."
-                ),
+            verb = "renew"
+            advice = (
+                "Renew each certificate: clients cannot connect after it expires. "
+                "`kraft certificates renew` renews the certificates that its own CA issued."
             )
         command = f"kraft certificates {verb} --help"
         yield Finding("certificate-expires", "warning", summary, subjects, advice, command)
@@ -286,7 +284,8 @@ def authorizers(evidence: Evidence) -> Iterator[Finding]:
 
 def clocks(evidence: Evidence) -> Iterator[Finding]:
     """Finds clocks that disagree. Only the active controller and the records reveal a time."""
-    skew, state = evidence.clock_skew_ms, evidence.overview.quorum
+    skew = evidence.clock_skew_ms
+    state = evidence.overview.quorum
     if state is not None and abs(skew) > MAX_SKEW_MS:
         distance = format_duration(round(abs(skew), -3))
         direction = "ahead of" if skew > 0 else "behind"

@@ -153,7 +153,8 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
     """Finds values that risk acknowledged records, and values that leave no replica to spare."""
     risky: dict[tuple[bool, int], list[str]] = {}
     for topic in evidence.topics:
-        needed, factor = int(evidence.configs.get(topic.name, {}).get(MIN_ISR, 0)), _factor(topic)
+        needed = int(evidence.configs.get(topic.name, {}).get(MIN_ISR, 0))
+        factor = _factor(topic)
         is_low = needed == 1 and factor > 1 and not topic.internal and _live_count(evidence) >= SAFE_FACTOR
         if is_low or (factor and needed >= max(2, factor)):
             risky.setdefault((is_low, min(factor, SAFE_FACTOR)), []).append(topic.name)
@@ -163,10 +164,8 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
             advice = _growth_advice(evidence, f"Use three replicas with {MIN_ISR}=2.", names)
             command = _grow(evidence, names)
         elif factor < SAFE_FACTOR <= count_machines(evidence.overview.brokers):
-            advice, command = (
-                "Bring back the missing brokers, and then use three replicas.",
-                "kraft brokers list",
-            )
+            advice = "Bring back the missing brokers, and then use three replicas."
+            command = "kraft brokers list"
         else:
             step = (
                 "Require two of three replicas."

@@ -117,7 +117,8 @@ class _ActivitySearch:
 
 def _partition_of(group_id: str, count: int) -> int:
     """Kafka's `Utils.abs(groupId.hashCode()) % count`. The operations may not import the coordinator's."""
-    value, units = 0, group_id.encode("utf-16-be")
+    value = 0
+    units = group_id.encode("utf-16-be")
     for at in range(0, len(units), 2):
         value = (31 * value + int.from_bytes(units[at : at + 2])) % 2**32
     return min(value, 2**32 - value) % 2**31 % count

@@ -180,9 +180,12 @@ def _combine(
     starts: Mapping[PartitionKey, int],
     ends: FoundOffsets,
 ) -> GroupDetails:
-    owners, offsets, gaps = _owners(roster), [], list(group.gaps)
+    owners = _owners(roster)
+    offsets = []
+    gaps = list(group.gaps)
     for key in sorted(stored.keys() | owners.keys()):
-        (committed, lag, lag_ms, tasks, *_), end = stored.get(key, _NO_OFFSET), ends.offsets.get(key)
+        (committed, lag, lag_ms, tasks, *_) = stored.get(key, _NO_OFFSET)
+        end = ends.offsets.get(key)
         partition = with_lag(PartitionLag(*key, committed, end, lag, owners.get(key, ()), starts.get(key)))
         if group.type == SHARE:  # Kafka's start offset may trail the acknowledgements
             lag = partition.lag if lag is None and tasks is None else lag

@@ -81,7 +81,8 @@ class GroupDetails(msgspec.Struct, frozen=True):
 
 def with_lag(partition: PartitionLag) -> PartitionLag:
     """Compare the committed offset with the log's start and end."""
-    committed, end = partition.committed, partition.end
+    committed = partition.committed
+    end = partition.end
     if committed is None or end is None:
         return partition
     deleted = max(0, (partition.start or 0) - committed)
@@ -98,7 +99,8 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     lacks_lag = bool(group.gaps) and any(map(_lacks_lag, offsets))
     lacks_age = lacks_lag or any(each.lag and each.lag_ms is None for each in offsets)
     age = largest_age((each.lag_ms for each in offsets), lacks_some=lacks_age)
-    stuck, beyond = sum(each.stuck for each in offsets), sum(each.beyond_end > 0 for each in offsets)
+    stuck = sum(each.stuck for each in offsets)
+    beyond = sum(each.beyond_end > 0 for each in offsets)
     deleted = sum(each.deleted for each in offsets)
     notes = {
         f"{counted(stuck, 'partition')} stuck": stuck,

@@ -63,7 +63,8 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         return await checked_offsets(target, described, timestamp, partitions)
 
     timed = await offsets_at(goal.timestamp) if isinstance(goal, ToTime) else {}
-    starts, ends = await offsets_at(EARLIEST), await offsets_at(LATEST)
+    starts = await offsets_at(EARLIEST)
+    ends = await offsets_at(LATEST)
     refuse_unix_time(goal, max(ends.values(), default=0))
     changes = tuple(
         change

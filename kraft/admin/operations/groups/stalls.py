@@ -77,7 +77,8 @@ class StallTracker:
             for each in group.offsets:
                 if each.committed is None or each.lag is None:
                     continue
-                key, runs = (group.group_id, each.topic, each.partition), group.is_active and each.lag > 0
+                key = (group.group_id, each.topic, each.partition)
+                runs = group.is_active and each.lag > 0
                 old = known.get(key)
                 if old is not None and key[1:] not in served and each.lag:
                     watched_ms = old.watched_ms + (now_ms - old.seen_ms if runs and old.is_running else 0)

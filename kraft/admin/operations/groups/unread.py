@@ -77,7 +77,8 @@ class UnreadSearch:
         for (name, index, offset), end in ends.items():
             if index < len(partitions.get(name, ())) and (leader := partitions[name][index].leader) >= 0:
                 search = self._open.setdefault((name, index), _PartitionSearch(leader))
-                search.cursors[offset], search.end = offset, max(search.end, end)
+                search.cursors[offset] = offset
+                search.end = max(search.end, end)
 
     async def run(self) -> None:
         """Search, and begin no round after the time that one broker may take."""
@@ -114,7 +115,8 @@ class UnreadSearch:
 
     def _take(self, key: PartitionKey, result: FetchResult, committed_only: bool) -> bool:
         """Answer the questions that a result covers; returns whether the partition needs another round."""
-        search, first = self._open[key], self._open[key].next_offset
+        search = self._open[key]
+        first = self._open[key].next_offset
         assert isinstance(result.records, Received)
         self._bytes_left -= result.records.size
         decoded = split_batches(

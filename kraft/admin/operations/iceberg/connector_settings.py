@@ -112,7 +112,8 @@ async def _connectors(target: Target, topic: CachedTopic) -> dict[str, dict[str,
 async def _latest(target: Target, topic: CachedTopic) -> dict[str, bytes]:
     (start,) = (await list_offsets(target, [topic], EARLIEST)).complete().values()
     (end,) = (await list_offsets(target, [topic], LATEST, committed_only=True)).complete().values()
-    values, size = {}, 0
+    values = {}
+    size = 0
     async with aclosing(RangeReader(target, topic, fetch_size(1), ReadTrail())) as reader:
         reader.read(0, range(start, end))
         while reader.unread:

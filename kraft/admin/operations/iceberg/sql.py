@@ -111,7 +111,8 @@ async def _read_topics(
     from kraft.iceberg.reading import TableError
     from kraft.iceberg.rows import RowDecoder
 
-    cluster, rows = target.cluster, {}
+    cluster = target.cluster
+    rows = {}
     if not topics:
         return {}, []
     for topic in topics:

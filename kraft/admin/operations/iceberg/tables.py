@@ -144,7 +144,8 @@ async def flush_table(
     status = await require_table(target, topic)
     ends = await _end_offsets(target, topic, committed_only=False)
     now = asyncio.get_running_loop().time
-    progressed_at, ticket = now(), secrets.randbits(62)
+    progressed_at = now()
+    ticket = secrets.randbits(62)
     obstacle = None
     while True:
         if not status.is_enabled:
@@ -152,7 +153,8 @@ async def flush_table(
             raise OperationError(FailureKind.CONFLICT, reason, "Set iceberg.enable=true for the topic.")
         # Without a new round, the table's offsets could stand for records that an unclean election has cut.
         has_run = await _ask(target, FLUSH_TABLE, FlushTable(topic, ticket))
-        before, status = status, await retry_while_unavailable(target, lambda: require_table(target, topic))
+        before = status
+        status = await retry_while_unavailable(target, lambda: require_table(target, topic))
         is_stalled = has_run and status.offsets == before.offsets and not _has_reached(status, ends)
         if is_stalled or obstacle:
             obstacle = await _open_transaction(target, topic, ends)

@@ -83,7 +83,8 @@ async def verify_mirror(
 ) -> Verification:
     """Compare all copied records. `on_progress` gets the done and all offsets. Raises OperationError."""
     status = (await describe_mirror(target, name, refreshes=True)).narrowed(words)
-    late, chosen = status.late or LateChanges(), status.topics
+    late = status.late or LateChanges()
+    chosen = status.topics
     gone = {
         problem.topic
         for problem in status.problems
@@ -124,7 +125,8 @@ async def _verify_topic(
     advance: Callable[[int], None],
 ) -> VerifiedTopic:
     """Compare each partition up to its first difference. `advance` gets the number of newly done offsets."""
-    equal = skipped = 0
+    equal = 0
+    skipped = 0
     differences = {}
     for index, span in sorted(ranges.items()):
         offset = span.start
@@ -167,7 +169,8 @@ async def find_common_end(probe: Probe, end: int) -> CommonEnd:
     Two logs that differ at one offset differ at all later offsets too. So the search tries the last offset
     first: if that batch is equal, as usual, one probe is enough.
     """
-    common, offset = CommonEnd(0, is_proven=True), end - 1
+    common = CommonEnd(0, is_proven=True)
+    offset = end - 1
     while common.offset < end:
         result = await probe(offset)
         if result.differs:

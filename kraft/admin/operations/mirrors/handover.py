@@ -54,14 +54,17 @@ async def compare_access(new: Target, old: Target, settings: MirrorSettings) -> 
     gaps = []
     try:
         if settings.acls:
-            before, after = set(await list_acls(old)), set(await list_acls(new))
-            deleted, created = sorted(before - after), sorted(after - before)
+            before = set(await list_acls(old))
+            after = set(await list_acls(new))
+            deleted = sorted(before - after)
+            created = sorted(after - before)
     except OperationError as error:
         if error.kind is not FailureKind.UNSUPPORTED:  # a site without an authorizer
             gaps.append(f"the ACLs of the two sites are not compared: {error.reason}")
     try:
         if settings.quotas:
-            old_limits, new_limits = await _limits(old), await _limits(new)
+            old_limits = await _limits(old)
+            new_limits = await _limits(new)
             quotas = [
                 QuotaChange(*quota, old_limits.get(quota), new_limits.get(quota))
                 for quota in old_limits | new_limits

@@ -106,7 +106,8 @@ class _Survey:
         self.add("users", users, "No cluster reveals passwords. Create the users with `kraft users set`.")
 
     async def _tokens(self) -> None:
-        key, request = ApiKey.DESCRIBE_DELEGATION_TOKEN, DescribeDelegationTokenRequest(None)
+        key = ApiKey.DESCRIBE_DELEGATION_TOKEN
+        request = DescribeDelegationTokenRequest(None)
         response = await ask_any(self._source, key, request, DescribeDelegationTokenResponse)
         if response.error_code not in _WITHOUT_TOKENS:
             check(response.error_code)

@@ -51,7 +51,8 @@ async def delete_schemas(
     old: Target, entries: Sequence[RegistryEntry]
 ) -> tuple[tuple[RegistryEntry, ...], list[str]]:
     """Delete versions permanently, and configs. Returns the entries that are gone, and warnings."""
-    deleted, warnings = [], []
+    deleted = []
+    warnings = []
     for entry in entries:
         try:
             await _delete_entry(old, entry)
@@ -79,7 +80,8 @@ async def _delete_entry(old: Target, entry: RegistryEntry) -> None:
 async def _warnings_on_groups(new: Target, old: Target, settings: MirrorSettings) -> list[str]:
     if not settings.groups:
         return []
-    here, there = await list_groups(new, lag=False), await list_groups(old, lag=False)
+    here = await list_groups(new, lag=False)
+    there = await list_groups(old, lag=False)
     warnings = [
         f"the groups of the two sites are not fully compared: {gap}" for gap in (*here.gaps, *there.gaps)
     ]

@@ -134,7 +134,9 @@ class Promotion:
 
     async def stop(self) -> None:
         """Promote without any check. Returns when every broker takes records."""
-        target, name, named = self._target, self._name, set(self._words)
+        target = self._target
+        name = self._name
+        named = set(self._words)
 
         async def request() -> None:
             if named:
@@ -160,7 +162,8 @@ class Promotion:
         status = await describe_mirror(self._target, self._name, refreshes=not self._is_forced)
         topics = tuple(topic for topic in status.select(self._words) if topic.name not in self._earlier)
         warnings = [*self.report.warnings, *self._activity(status, topics)]
-        late, unknown = [], []
+        late = []
+        unknown = []
         if not self._is_forced:
             for topic in topics:
                 ends = {partition.partition: partition.source_end for partition in topic.partitions}

@@ -188,7 +188,9 @@ class Reversal:
         states = {topic.name: topic for topic in (await read_listing(self._old)).topics}
         pairs = {}
         for topic in await fetch_topics(self._old, copies):
-            name, state, count = topic.name, states.get(topic.name), len(topic.partitions)
+            name = topic.name
+            state = states.get(topic.name)
+            count = len(topic.partitions)
             if state and state.state is not MirrorState.STOPPED and state.mirror != self._name:
                 reason = f"topic {name!r} belongs to mirror {state.mirror!r} at {self._old.address}"
                 raise OperationError(FailureKind.CONFLICT, reason, "Promote the topic there first.")

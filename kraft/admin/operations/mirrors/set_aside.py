@@ -67,7 +67,8 @@ async def set_aside(target: Target, topic: str, ranges: Mapping[int, range]) -> 
 
 
 async def _prepare(target: Target, topic: str) -> str:
-    name, partitions = set_aside_name(topic), (await require_topic(target, topic)).partitions
+    name = set_aside_name(topic)
+    partitions = (await require_topic(target, topic)).partitions
     count = len(partitions)
     made = await create_topic(target, name, partitions=count, configs=_KEEPING | _TAKING, exist_ok=True)
     if not made.created and await creation_differences(target, made, -1, -1, _KEEPING):

@@ -25,7 +25,8 @@ async def mirror_source(cluster: Target) -> MirrorSource:
     Reads the files that the settings name, and runs their token command. So the settings must be the
     local user's, and never those of a remote caller.
     """
-    settings, source = cluster.keywords, MirrorSource(cluster.address)
+    settings = cluster.keywords
+    source = MirrorSource(cluster.address)
     protocol = protocol_of(settings)
     with translated():
         if protocol.endswith("SSL"):

@@ -111,7 +111,8 @@ class MirrorStatus(msgspec.Struct, frozen=True):
 
     def narrowed(self, words: Sequence[str]) -> MirrorStatus:
         """The status with only these topics and their late changes. Raises OperationError."""
-        topics, late = self.select(words), self.late
+        topics = self.select(words)
+        late = self.late
         if words and late is not None:
             names = {topic.name for topic in topics}
             late = replace(
@@ -280,7 +281,8 @@ def _merge_late(shares: Mapping[int, MirrorProgress], unknown: tuple[str, ...]) 
 
 
 def _partition(leader: int, progress: PartitionProgress) -> MirroredPartition:
-    end, source_end = progress.end, progress.source_end
+    end = progress.end
+    source_end = progress.source_end
     lag = None if source_end is None else max(0, source_end - end)
     return MirroredPartition(
         progress.partition,

@@ -60,7 +60,8 @@ async def plan_truncations(target: Target, name: str, words: Sequence[str]) -> M
     for topic, ranges in (await offset_ranges(target, stuck)).items():
         partitions = []
         for index, kind in stuck[topic].items():
-            offset, span = 0, ranges[index]
+            offset = 0
+            span = ranges[index]
             if kind is ProblemKind.DIVERGED:
                 common = await find_common_end(probe_of(target, name, topic, index), span.stop)
                 offset = common.offset if common.is_proven else 0

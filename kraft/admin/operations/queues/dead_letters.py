@@ -137,8 +137,10 @@ def _dead_letter(record: FoundRecord) -> DeadLetter:
     partition, offset, deliveries = (
         header_number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
     )
-    source, reason = texts.get("topic"), texts.get("message")
-    error, traceback = texts.get("error"), texts.get("traceback")
+    source = texts.get("topic")
+    reason = texts.get("message")
+    error = texts.get("error")
+    traceback = texts.get("traceback")
     return DeadLetter(
         record.timestamp,
         source,
@@ -165,7 +167,8 @@ class _Sorter:
         self.seen: dict[int, range] = {}
         self.removable = 0
         self.new_starts: dict[int, int] = {}
-        self._foreign = self._orphans = 0
+        self._foreign = 0
+        self._orphans = 0
         self._queue = queue.encode()
         self._starts = starts
         self._blocked: set[int] = set()
@@ -189,7 +192,8 @@ class _Sorter:
         if not is_done:
             self._blocked.add(partition)
         elif partition not in self._blocked:
-            self.new_starts[partition], self.removable = offset + 1, self.removable + 1
+            self.new_starts[partition] = offset + 1
+            self.removable = self.removable + 1
 
     def notes(self) -> Iterable[str]:
         if self._foreign:
@@ -238,8 +242,11 @@ async def plan_dead_letter_replay(
     sorter = _Sorter(queue, (await list_offsets(target, topics, EARLIEST)).complete())
     scan = await TopicScan.prepare(target, RecordQuery(topic.name, max_seconds=max_seconds))
     require_online(topic.name, scan.resolved.offline)
-    marks, destinations, replayed = await read_marks(target, topic.name), Counter[str](), 0
-    failed, checks = FailedRecords(), ReplayDestinations(target.cluster, all_groups=all_groups)
+    marks = await read_marks(target, topic.name)
+    destinations = Counter[str]()
+    replayed = 0
+    failed = FailedRecords()
+    checks = ReplayDestinations(target.cluster, all_groups=all_groups)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             for partition, dead_letter in matches:
@@ -316,7 +323,8 @@ async def apply_dead_letter_replay(
                         origin = None
                 sorter.take(letter.partition, letter.record.offset, is_done=origin is not None)
             on_progress(sender.sent.total())
-    count, removed = sender.sent.total(), 0 if plan.keeps_letters else sorter.removable
+    count = sender.sent.total()
+    removed = 0 if plan.keeps_letters else sorter.removable
     if removed:
         ranges = parse_cursor(plan.cursor)
         truncations = tuple(

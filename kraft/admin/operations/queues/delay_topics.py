@@ -71,10 +71,12 @@ def _id_and_name(key: bytes, record: DecodedRecord) -> tuple[str, str | None]:
     """Celery has both in the value, and Django in headers. Any other record's id is its key."""
     try:
         head = _CELERY_HEAD.decode((record.value or b"").partition(b"\n")[0])
-        task_id, name = head.headers.id or head.properties.correlation_id, head.headers.task
+        task_id = head.headers.id or head.properties.correlation_id
+        name = head.headers.task
     except ValueError, msgspec.DecodeError, RecursionError:
         own = dict(record.headers)
-        task_id, name = _printable(own.get("id")), _printable(own.get("task"))
+        task_id = _printable(own.get("id"))
+        name = _printable(own.get("task"))
         task_id = task_id if name else None
     task_id = task_id or _printable(key) or key.hex()
     return shortened(task_id, LONGEST_TEXT), sys.intern(shortened(name, LONGEST_TEXT)) if name else None
@@ -93,7 +95,8 @@ class _Contents:
 
     def __init__(self, topic_id: bytes, position: int) -> None:
         self.topic_id = topic_id
-        self.start = self.position = position
+        self.start = position
+        self.position = position
         self.waiting: Waiting = {}
         self.read_at = -inf
 
@@ -104,7 +107,8 @@ class _Contents:
             if record.value is None:
                 self.waiting.pop(key, None)
             elif (due_ms := due_ms_of(record.headers)) is not None:
-                task = self.waiting[key] = DelayedRecord(due_ms, record.offset, *_id_and_name(key, record))
+                task = DelayedRecord(due_ms, record.offset, *_id_and_name(key, record))
+                self.waiting[key] = task
                 if only is not None and not only(task):
                     del self.waiting[key]
 
@@ -148,7 +152,8 @@ class DelayTopics:
                 try:
                     found[topic.name] = await self._catch_up(topic, log, deadline)
                 except FAILURES as failure:
-                    error = failures[topic.name] = explain_failure(failure)
+                    error = explain_failure(failure)
+                    failures[topic.name] = error
                     if error.kind is not FailureKind.UNAVAILABLE:
                         self._contents.pop(topic.name, None)
                     if error.kind in (FailureKind.DENIED, FailureKind.REFUSED):
@@ -160,14 +165,16 @@ class DelayTopics:
         self._contents = {name: it for name, it in self._contents.items() if now - it.read_at < STALE_AFTER}
 
     async def _catch_up(self, topic: CachedTopic, log: range, deadline: float) -> Waiting:
-        now, known = asyncio.get_running_loop().time, self._contents.get(topic.name)
+        now = asyncio.get_running_loop().time
+        known = self._contents.get(topic.name)
         if (
             known is None
             or (known.topic_id, known.start) != (topic.topic_id, log.start)
             or known.position > log.stop
         ):
             known = _Contents(topic.topic_id, log.start)
-        self._contents[topic.name], known.read_at = known, now()
+        self._contents[topic.name] = known
+        known.read_at = now()
         if known.position >= log.stop:
             return known.waiting
         async with aclosing(RangeReader(self._target, topic, fetch_size(1), ReadTrail())) as reader:

@@ -86,7 +86,8 @@ async def count_records(
     target: Target, topics: Sequence[CachedTopic]
 ) -> tuple[dict[str, int | None], tuple[str, ...]]:
     """The offsets in the logs of each topic, and the gaps."""
-    starts, ends = await list_offsets(target, topics, EARLIEST), await list_offsets(target, topics, LATEST)
+    starts = await list_offsets(target, topics, EARLIEST)
+    ends = await list_offsets(target, topics, LATEST)
 
     def records(topic: CachedTopic) -> int | None:
         return _sum(

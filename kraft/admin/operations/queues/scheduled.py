@@ -175,7 +175,9 @@ async def plan_cancellation(
 async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCancellation) -> TaskCancellation:
     """Write a tombstone for each task that still waits as in the preview. Returns the cancelled tasks."""
     topics = await fetch_topics(target, {each.delay_topic for each in plan.tasks})
-    found, tasks, notes = await _read_all(reader, topics), [], []
+    found = await _read_all(reader, topics)
+    tasks = []
+    notes = []
     for task in plan.tasks:
         record = found.get(task.delay_topic, {}).get(bytes.fromhex(task.key))
         if record is not None and (record.offset, record.id) == (task.offset, task.id):

@@ -65,7 +65,8 @@ async def follow_moves(
 
     Returns the moves that did not reach their replicas, such as after a cancellation.
     """
-    latest, pause = {each.key: each for each in moves}, _FIRST_PAUSE
+    latest = {each.key: each for each in moves}
+    pause = _FIRST_PAUSE
     while ongoing := [each for each in await ongoing_moves(target) if each.key in latest]:
         measured = (await measure_moves(target, ongoing)).moves
         latest.update((each.key, each) for each in measured)

@@ -162,7 +162,8 @@ class _Layout:
             for source, destination in self._uneven_pairs(tolerance):
                 if (source, destination) not in queues:
                     queues[source, destination] = iter(self._candidates(source))
-                full, empty = self._loads[source], self._loads[destination]
+                full = self._loads[source]
+                empty = self._loads[destination]
                 most = full - empty - tolerance / 2
                 if self._by_size and not may_overshoot:
                     most = min(most, min(full - mean, mean - empty) + tolerance / 2)
@@ -185,7 +186,8 @@ class _Layout:
     def _candidates(self, broker: int) -> list[int]:
         """A broker's partitions: first those that move anyway, then the heaviest. Topics alternate."""
         hosted = [(number, self._partitions[number]) for number in sorted(self._hosted[broker])]
-        totals, seen = Counter(each.topic for _, each in hosted), Counter[str]()
+        totals = Counter(each.topic for _, each in hosted)
+        seen = Counter[str]()
         ranks = {}
         for number, each in hosted:
             seen[each.topic] += 1
@@ -219,7 +221,8 @@ class _Layout:
         while improved:
             improved = False
             for replicas in free:
-                first, live = replicas[0], [broker for broker in replicas if broker in self._racks]
+                first = replicas[0]
+                live = [broker for broker in replicas if broker in self._racks]
                 best = min(live, key=leads.__getitem__, default=first)
                 if leads[first] - leads[best] > 1:
                     leads.update({first: -1, best: 1})

@@ -55,7 +55,8 @@ def parse_plan_file(text: str) -> WantedPlacement:
     replicas: dict[PartitionKey, tuple[int, ...]] = {}
     homes: dict[tuple[int, str], list[PartitionKey]] = {}
     for each in _document(text.removeprefix("\ufeff")).partitions:
-        name, key = f"{each.topic}-{each.partition}", (each.topic, each.partition)
+        name = f"{each.topic}-{each.partition}"
+        key = (each.topic, each.partition)
         if key in replicas:
             raise invalid(f"the plan lists {name} twice", "Remove one entry.")
         if len(set(each.replicas)) < len(each.replicas):

@@ -49,7 +49,8 @@ async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: i
 
 async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
     """The lasting effects of a throttle for `moves`, each with the command that undoes the effect."""
-    listed, copying = _listed_brokers(await _lists(target)), _copying_brokers(target, moves)
+    listed = _listed_brokers(await _lists(target))
+    copying = _copying_brokers(target, moves)
     warnings = []
     for broker in (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources:
         if int(broker.name) not in copying or broker.name in listed:  # an earlier move has set its rate
@@ -82,7 +83,8 @@ async def release_throttles(target: Target, topics: Collection[str] = ()) -> boo
             after[topic, key] = {
                 each for each in entries if each == "*" or (topic, each.partition(":")[0]) in moving
             }
-    listed, formerly = _listed_brokers(after), _listed_brokers(before)
+    listed = _listed_brokers(after)
+    formerly = _listed_brokers(before)
     unused = [broker for broker in await _rates(target) if listed.isdisjoint({"*", str(broker)})]
     if topics:
         unused = [broker for broker in unused if str(broker) in formerly]

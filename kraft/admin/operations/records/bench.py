@@ -152,7 +152,8 @@ class _Bench(msgspec.Struct, frozen=True):
         return BenchReport(self.name, self.options, produce, consume, acknowledged, arrived)
 
     def _stopwatch(self) -> Callable[[], Throughput]:
-        began, cpu = time.perf_counter(), time.thread_time()
+        began = time.perf_counter()
+        cpu = time.thread_time()
 
         def stop() -> Throughput:
             seconds = time.perf_counter() - began
@@ -162,7 +163,8 @@ class _Bench(msgspec.Struct, frozen=True):
         return stop
 
     async def _produce(self) -> Throughput:
-        records, size = self.options.records, self.options.size
+        records = self.options.records
+        size = self.options.size
         noise = os.urandom(_NOISE_BYTES + size)
         async with TopicWriter(self.target, self.name) as writer:
             stop = self._stopwatch()
@@ -176,7 +178,8 @@ class _Bench(msgspec.Struct, frozen=True):
         return stop()
 
     async def _consume(self, reader: RangeReader, resolved: TopicRanges) -> Throughput:
-        stop, count = self._stopwatch(), 0
+        stop = self._stopwatch()
+        count = 0
         for partition, offsets in resolved.ranges.items():
             reader.read(partition, offsets)
         while reader.unread:
@@ -190,8 +193,10 @@ class _Bench(msgspec.Struct, frozen=True):
     async def _latencies(
         self, reader: RangeReader, resolved: TopicRanges
     ) -> tuple[LatencySummary, LatencySummary]:
-        options, value = self.options, os.urandom(self.options.size)
-        acknowledged, arrived = [], []
+        options = self.options
+        value = os.urandom(self.options.size)
+        acknowledged = []
+        arrived = []
         for partition, end in resolved.ends.items():
             reader.read(partition, range(end, ENDLESS))
         async with TopicWriter(self.target, self.name) as writer:

@@ -70,7 +70,8 @@ class ValueEncoder:
     @classmethod
     async def load(cls, target: Target, decoding: Decoding, choice: SchemaChoice) -> Self:
         """Load the format's schema, from its file or else from the registry; raises OperationError."""
-        form, path = decoding.format, decoding.schema_file
+        form = decoding.format
+        path = decoding.schema_file
         if path is None and form in _WITHOUT_SCHEMA:
             if choice.is_named or decoding.message:
                 advice = "Name the format too: avro, protobuf, json-schema, or a schema file."

@@ -123,12 +123,14 @@ def format_line(found: FoundRecord, stored: DecodedRecord) -> bytes:
     for name, decoded, data in (("key", found.key, stored.key), ("value", found.value, stored.value)):
         line[name], is_exact = _shown(decoded, data)
         if not is_exact:
-            line[f"{name}_format"], line[f"{name}_base64"] = decoded.format, data
+            line[f"{name}_format"] = decoded.format
+            line[f"{name}_base64"] = data
             if data is not None and decoded.format not in _FORMS:
                 line[f"{name}_checksum"] = _checksum(msgspec.json.encode(line[name]), data)
         if decoded.problem:
             line[f"{name}_problem"] = decoded.problem
-    line["headers"] = headers = list[dict[str, object]]()
+    headers = list[dict[str, object]]()
+    line["headers"] = headers
     for header, (name, data) in zip(found.headers, stored.headers, strict=True):
         shown, is_exact = _shown(header.value, data)
         headers.append({"name": name, "value": shown, **({} if is_exact else {"value_base64": data})})
@@ -223,7 +225,8 @@ def _stored(payload: _Payload, on_doubt: Callable[[str], None]) -> bytes | None:
 
 def _agree(payload: _Payload, data: bytes, spell: Callable[[bytes], bytes]) -> bool:
     """Whether the shown form fits the bytes: by its checksum, its format, or else any format."""
-    document, form = spell(bytes(payload.shown)), payload.format
+    document = spell(bytes(payload.shown))
+    form = payload.format
     if payload.checksum is not None:
         return _crc(document, data) in payload.checksum.split("/")
     for show in [_FORMS[form]] if form in _FORMS else _FORMS.values():

@@ -9,5 +9,6 @@ from kraft.client.cluster import CachedTopic
 
 async def known_topic(target: Target, name: str) -> CachedTopic:
     """Describe a topic, and renew the SDK's cache, which may lack partitions or hold an old incarnation."""
-    topic = target.cluster.topics[name] = await require_topic(target, name)
+    topic = await require_topic(target, name)
+    target.cluster.topics[name] = topic
     return topic

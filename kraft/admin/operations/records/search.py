@@ -78,7 +78,8 @@ async def read_record(
     value_decoding: Decoding = _AUTO,
 ) -> FoundRecord:
     """Read one whole record, even of an open or aborted transaction."""
-    start, until = RecordPosition("offset", offset), RecordPosition("offset", offset + 1)
+    start = RecordPosition("offset", offset)
+    until = RecordPosition("offset", offset + 1)
     query = RecordQuery(topic, (partition,), start, until, limit=1, uncommitted=True)
     page = await find_records(
         target, replace(query, key_decoding=key_decoding, value_decoding=value_decoding)

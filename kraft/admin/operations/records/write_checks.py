@@ -74,7 +74,8 @@ class WriteCheck:
             retention_limit(configs, "retention.ms") if configs else _DAY_MS
         )
         self._doubts_time = False
-        self._size = self._values = 0
+        self._size = 0
+        self._values = 0
         self._deleted: dict[bytes, int] = {}
         self._updated: dict[bytes, int] = {}
         self._placed: dict[bytes, int] = {}
@@ -95,7 +96,9 @@ class WriteCheck:
 
     def see(self, draft: RecordDraft) -> None:
         """Take note of a record. A doubt about its timestamp is in `notes` at once."""
-        key, value, partition = draft.key, draft.value, draft.partition
+        key = draft.key
+        value = draft.value
+        partition = draft.partition
         if (
             draft.timestamp is not None
             and not self._doubts_time
@@ -165,7 +168,8 @@ class WriteCheck:
     async def _search(self) -> _Sightings:
         limit = None if self._deleted else SAMPLE_RECORDS
         query = RecordQuery(self._topic, newest_first=True, limit=limit, max_seconds=SEARCH_SECONDS)
-        scan, seen = await TopicScan.prepare(self._target, query), _Sightings()
+        scan = await TopicScan.prepare(self._target, query)
+        seen = _Sightings()
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
                 for partition, (_, _, key, value, _) in matches:
@@ -174,7 +178,8 @@ class WriteCheck:
                         seen.had_value |= value is not None
                     elif key is not None and value is not None and len(seen.others) < SAMPLE_RECORDS:
                         seen.others[key] = partition
-        seen.scanned, seen.is_complete = scan.matched, scan.cursor is None and not scan.resolved.offline
+        seen.scanned = scan.matched
+        seen.is_complete = scan.cursor is None and not scan.resolved.offline
         return seen
 
     def _of_keys(self, seen: _Sightings) -> Iterator[str]:

@@ -101,7 +101,8 @@ async def schema_in_file(
 
 async def plan_registration(target: Target, subject: str, schema: SchemaText) -> Registration:
     """Find the schema in the subject, or else check that the schema may be the next version."""
-    registry, form = target.registry, str(FORMATS[schema.schema_type])
+    registry = target.registry
+    form = str(FORMATS[schema.schema_type])
     check_subject(subject)
     with translated():
         is_known = bool(await registry.versions(subject))
@@ -203,7 +204,8 @@ async def plan_subject_deletion(
 async def apply_subject_deletion(target: Target, plan: SubjectDeletion) -> None:
     """After a soft deletion, the registry still serves the schemas of stored records."""
     target.require_unlocked()
-    registry, version = target.registry, None if plan.is_whole else plan.versions[0]
+    registry = target.registry
+    version = None if plan.is_whole else plan.versions[0]
     with translated():
         if not plan.is_permanent or set(plan.versions).intersection(await registry.versions(plan.subject)):
             await registry.delete(plan.subject, version)

@@ -72,7 +72,8 @@ async def apply_import(
 ) -> ImportReport:
     """Make the changes up to the first refusal. A schema that the parser refuses is stored too."""
     target.require_unlocked()
-    unparsed, done = list[str](), 0
+    unparsed = list[str]()
+    done = 0
     for chunk in _chunks(due):
         for change, outcome in await _send(target, chunk, is_preview=False):
             if outcome.refusal:
@@ -107,7 +108,8 @@ def _refusal(change: Change, outcome: Outcome, state: str) -> OperationError:
 
 
 def _chunks(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
-    start = used = 0
+    start = 0
+    used = 0
     for index, change in enumerate(changes):
         is_slow = isinstance(change, PutVersion) and change.content.schema_type == "PROTOBUF"
         weight = max(
@@ -117,7 +119,8 @@ def _chunks(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
             raise invalid(f"{change} is larger than {MAX_BODY_BYTES >> 20} MiB", "Delete it at the source.")
         if (used := used + weight) > _ROOM:
             yield tuple(changes[start:index])
-            start, used = index, weight
+            start = index
+            used = weight
     yield tuple(changes[start:])
 
 

@@ -51,7 +51,8 @@ async def _read_topic(source: Target, topic: str) -> Snapshot:
     advice = "Check --topic, or give --source the registry's URL."
     if len((await require_topic(source, topic)).partitions) > 1:
         raise invalid(f"{topic} has several partitions, so it is not a schema registry's topic", advice)
-    reader, scan = SchemasTopic(), await TopicScan.prepare(source, RecordQuery(topic))
+    reader = SchemasTopic()
+    scan = await TopicScan.prepare(source, RecordQuery(topic))
     require_online(topic, scan.resolved.offline)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
@@ -102,10 +103,8 @@ class _ApiReader:
             )
         elif bare(scope):
             # In this order, a version that is registered meanwhile cannot pass for a deleted version.
-            numbers, live = (
-                await self._api.versions(scope, deleted=True),
-                set(await self._api.versions(scope)),
-            )
+            numbers = await self._api.versions(scope, deleted=True)
+            live = set(await self._api.versions(scope))
             for number in sorted({*numbers, *live}):
                 await self._read_version(scope, number, is_deleted=number not in live)
 

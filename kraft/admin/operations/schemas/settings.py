@@ -60,10 +60,12 @@ async def read_config(target: Target, scope: str, *, inherited: bool) -> dict[st
 async def describe_settings(target: Target, scope: str) -> ScopeSettings:
     """The config and the mode that apply."""
     check_subject(scope)
-    config, mode = await read_config(target, scope, inherited=True), None
+    config = await read_config(target, scope, inherited=True)
+    mode = None
     with translated(), suppress(RegistryError):  # other registries have a separate permission for modes
         mode = await target.registry.mode(scope)
-    policy, normalize = config.get("policy", "STRICT"), config.get("normalize") == "true"
+    policy = config.get("policy", "STRICT")
+    normalize = config.get("normalize") == "true"
     return ScopeSettings(scope, config.get("compatibility"), policy, normalize, mode)
 
 

@@ -111,10 +111,12 @@ async def list_holders(target: Target, schema_id: int, pattern: str | None = Non
 
 async def describe_subject(target: Target, name: str, version: int | None = None) -> SubjectDetail:
     """A version of a subject, by default the latest."""
-    registry, stored = target.registry, await require_version(target, name, version)
+    registry = target.registry
+    stored = await require_version(target, name, version)
     with translated():
         versions = await registry.versions(name)
-    settings, referrers = None, []
+    settings = None
+    referrers = []
     with suppress(OperationError), translated():  # other registries have separate permissions for these parts
         settings = await describe_settings(target, name)
         ids = await registry.referrers(name, stored.version)

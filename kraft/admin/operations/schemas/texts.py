@@ -78,7 +78,8 @@ def _align_with_brackets(lines: list[DifferenceLine]) -> None:
         if (first := lines[start]).sign == line.sign:
             continue
         if line.sign == " " and "}" in line.text and first.text.rstrip(",") == line.text.rstrip(","):
-            lines[start], lines[end] = DifferenceLine(" ", first.text), DifferenceLine(first.sign, line.text)
+            lines[start] = DifferenceLine(" ", first.text)
+            lines[end] = DifferenceLine(first.sign, line.text)
             start += 1
         else:
             start = end
@@ -93,14 +94,17 @@ def _all_lines(old: list[str], new: list[str]) -> Iterator[DifferenceLine]:
     left, right = ([line.removesuffix(",") for line in each] for each in (old, new))
     head = _equal_lines(left, right)
     tail = _equal_lines(left[head:][::-1], right[head:][::-1])
-    left, right = left[head : len(old) - tail], right[head : len(new) - tail]
+    left = left[head : len(old) - tail]
+    right = right[head : len(new) - tail]
     blocks = [(0, 0, head)]
     if max(len(left), len(right)) <= MAX_COMPARED_LINES:
         matches = SequenceMatcher(None, left, right).get_matching_blocks()
         blocks += ((head + each.a, head + each.b, each.size) for each in matches)
-    old_end = new_end = 0
+    old_end = 0
+    new_end = 0
     for old_start, new_start, size in (*blocks, (len(old) - tail, len(new) - tail, tail)):
         yield from (DifferenceLine("-", each) for each in old[old_end:old_start])
         yield from (DifferenceLine("+", each) for each in new[new_end:new_start])
-        old_end, new_end = old_start + size, new_start + size
+        old_end = old_start + size
+        new_end = new_start + size
         yield from (DifferenceLine(" ", each) for each in new[new_start:new_end])

@@ -26,11 +26,13 @@ _DEFAULT_PARTITIONS: Final = 20
 
 def batches[T](items: Iterable[T], records: Callable[[T], int]) -> Iterator[list[T]]:
     """Split changes into requests. `records` estimates the metadata records of a change."""
-    batch, total = list[T](), 0
+    batch = list[T]()
+    total = 0
     for item in items:
         if batch and total + records(item) > _RECORDS_AT_ONCE:
             yield batch
-            batch, total = [], 0
+            batch = []
+            total = 0
         batch.append(item)
         total += records(item)
     if batch:

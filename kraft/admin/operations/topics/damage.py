@@ -131,7 +131,9 @@ def _merged(ranges: Iterable[range]) -> list[range]:
 
 def _intersection(left: Sequence[range], right: Sequence[range]) -> list[range]:
     """Both sequences ascend, and so does the result."""
-    common, i, j = [], 0, 0
+    common = []
+    i = 0
+    j = 0
     while i < len(left) and j < len(right):
         if both := range(max(left[i].start, right[j].start), min(left[i].stop, right[j].stop)):
             common.append(both)

@@ -151,10 +151,13 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
     measures = await measure_topics(target, [topic]) if measured else TopicMeasures()
     try:
         (described,) = (await describe_configs(target, ConfigScope.TOPIC, [name])).resources
-        configs, gaps = described.values(ConfigScope.TOPIC), measures.gaps
+        configs = described.values(ConfigScope.TOPIC)
+        gaps = measures.gaps
     except OperationError as error:
-        configs, gaps = {}, (*measures.gaps, f"the configs are unknown: {error.reason}")
-    partitions, mirror = _partitions(topic, measures), None
+        configs = {}
+        gaps = (*measures.gaps, f"the configs are unknown: {error.reason}")
+    partitions = _partitions(topic, measures)
+    mirror = None
     with suppress(OperationError):
         if mirrored := read_only_topics(await visible_mirrors(target)).get(name):
             mirror = mirrored.mirror
@@ -207,7 +210,9 @@ async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[Partitio
 def _partitions(topic: CachedTopic, measures: TopicMeasures) -> tuple[PartitionDetail, ...]:
     def detail(partition: Partition) -> PartitionDetail:
         key = topic.name, partition.index
-        start, end, sizes = measures.starts.get(key), measures.ends.get(key), measures.sizes.get(key)
+        start = measures.starts.get(key)
+        end = measures.ends.get(key)
+        sizes = measures.sizes.get(key)
         return PartitionDetail(
             partition.index,
             None if partition.leader < 0 else partition.leader,

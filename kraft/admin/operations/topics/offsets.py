@@ -110,7 +110,8 @@ async def checked_offsets(
     missed = [key for key, offset in offsets.items() if offset < 0]
     if not missed or await api_version(target, ApiKey.LIST_OFFSETS) < _MAX_TIMESTAMP_SINCE:
         return offsets
-    starts, ends = (await ask(EARLIEST, missed)).offsets, (await ask(LATEST, missed)).offsets
+    starts = (await ask(EARLIEST, missed)).offsets
+    ends = (await ask(LATEST, missed)).offsets
     newest = await ask(MAX_TIMESTAMP, (key for key in missed if 0 < starts[key] < ends[key]))
     doubted = [key for key, latest in newest.timestamps.items() if latest >= timestamp]
 

@@ -135,7 +135,8 @@ async def plan_truncation(
     refuse_internal(topic)
     keys = select_partitions(topic, partitions)
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
-    wanted = ends = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
+    wanted = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
+    ends = wanted
     if before_offset is not None:
         for (_, index), end in sorted(ends.items()):
             if before_offset > end:

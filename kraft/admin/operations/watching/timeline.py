@@ -87,14 +87,17 @@ class Timeline:
         elif quorum and (self._quorum is None or self._lacks_quorum or quorum.epoch != self._quorum.epoch):
             text = f"controller {quorum.leader_id} is active in epoch {quorum.epoch}"
             yield ClusterEvent(now_ms, "controller", text, False, quorum.leader_id, previous)
-        self._quorum, self._lacks_quorum = quorum or self._quorum, survey.lacks_quorum
+        self._quorum = quorum or self._quorum
+        self._lacks_quorum = survey.lacks_quorum
 
     def _of_leaders(self, topics: Sequence[CachedTopic], now_ms: int) -> list[ClusterEvent]:
         moves: dict[tuple[int, int], list[ElectedPartition]] = {}
-        known, self._leaders = self._leaders, {}
+        known = self._leaders
+        self._leaders = {}
         for topic in topics:
             key = topic.name, topic.topic_id
-            newest = self._leaders[key] = list(topic.partitions)
+            newest = list(topic.partitions)
+            self._leaders[key] = newest
             for position, (old, new) in enumerate(zip(known.get(key, ()), topic.partitions, strict=False)):
                 if new.leader_epoch < old.leader_epoch:
                     newest[position] = old  # the responding broker has older metadata
@@ -108,7 +111,8 @@ def leader_event(
     time_ms: int, previous: int, leader: int, partitions: Sequence[ElectedPartition], count: int = 0
 ) -> ClusterEvent:
     """The event of partitions that went from one leader to another. `count` includes unnamed partitions."""
-    first, count = partitions[0], count or len(partitions)
+    first = partitions[0]
+    count = count or len(partitions)
     subject = f"{first.topic}-{first.partition}" if count == 1 else counted(count, "partition")
     if leader < 0:
         text = f"{subject} without a leader after losing broker {previous}"

@@ -83,31 +83,39 @@ class TrafficSeries:
             known = [each for each in topics if self._topic_ids.get(each.name) == each.topic_id]
             self._add_rates(known, measures, now - self._measured_at, now_ms)
         self._topic_ids = {each.name: each.topic_id for each in topics}
-        self.measures, self._measured_at, self.measured_ms = measures, now, now_ms
+        self.measures = measures
+        self._measured_at = now
+        self.measured_ms = now_ms
 
     def take_groups(self, listed: GroupList, now_ms: int) -> None:
         """Add each group's lag. An incomplete lag adds no point, and an incomplete list removes no group."""
-        known, self.group_lags = self.group_lags, self.group_lags if listed.gaps else {}
+        known = self.group_lags
+        self.group_lags = self.group_lags if listed.gaps else {}
         for group in listed.groups:
-            points = self.group_lags[group.group_id] = known.get(group.group_id) or deque(maxlen=MAX_POINTS)
+            points = known.get(group.group_id) or deque(maxlen=MAX_POINTS)
+            self.group_lags[group.group_id] = points
             if group.lag is not None and not group.gaps:
                 points.append(LagPoint(now_ms, group.lag))
 
     def _add_rates(
         self, topics: Sequence[CachedTopic], measures: TopicMeasures, seconds: float, now_ms: int
     ) -> None:
-        known, self.topic_rates = self.topic_rates, {}
-        of_cluster, of_brokers = _Growth(), defaultdict[int, _Growth](_Growth)
+        known = self.topic_rates
+        self.topic_rates = {}
+        of_cluster = _Growth()
+        of_brokers = defaultdict[int, _Growth](_Growth)
         shared: dict[RatePoint, RatePoint] = {}  # of thousands of topics, most have the same point
         for topic in topics:
-            of_topic, counts_for_cluster = _Growth(), not is_internal(topic)
+            of_topic = _Growth()
+            counts_for_cluster = not is_internal(topic)
             for partition in topic.partitions:
                 records, size = self._growth((topic.name, partition.index), measures)
                 of_topic.add(records, size)
                 if counts_for_cluster:
                     of_cluster.add(records, size)
                     of_brokers[partition.leader].add(records, size)
-            points = self.topic_rates[topic.name] = known.get(topic.name) or deque(maxlen=MAX_TOPIC_POINTS)
+            points = known.get(topic.name) or deque(maxlen=MAX_TOPIC_POINTS)
+            self.topic_rates[topic.name] = points
             points += [shared.setdefault(each, each) for each in of_topic.points(seconds, now_ms)]
         self.broker_rates = {
             broker: point

@@ -92,7 +92,8 @@ class ClusterWatcher:
         self._probes = WorkPace(share=0.003 * effort, pause_per_item=0.2)
         self._surveys = WorkPace(share=0.004 * effort, pause_per_item=0.005)
         self._measurements = WorkPace(share=0.008 * effort, pause_per_item=0.015)
-        self._surveying, self._measuring = asyncio.Lock(), asyncio.Lock()
+        self._surveying = asyncio.Lock()
+        self._measuring = asyncio.Lock()
         self._change = asyncio.Event()
         self._survey: Survey | None = None
         self._overview: ClusterOverview | None = None
@@ -158,8 +159,11 @@ class ClusterWatcher:
     async def refresh(self) -> None:
         """Survey and measure at once, such as after a change by the user."""
         async with self._measuring, self._surveying:
-            self._probes.due = self._surveys.due = self._measurements.due = 0.0
-            self._visibility_due = self._marks_due = 0.0
+            self._probes.due = 0.0
+            self._surveys.due = 0.0
+            self._measurements.due = 0.0
+            self._visibility_due = 0.0
+            self._marks_due = 0.0
         await self._catch_up()
 
     async def _catch_up(self) -> None:
@@ -198,9 +202,11 @@ class ClusterWatcher:
                 if now >= self._surveys.due or not await self._probe(surveyor):
                     with self._round(self._surveys, self._partition_count):
                         self._take(await surveyor.survey())
-                self._surveyed_ms, self._error = self._clock.wall_ms(), None
+                self._surveyed_ms = self._clock.wall_ms()
+                self._error = None
             except FAILURES as failure:
-                self._error, self._surveys.due = explain_failure(failure), 0.0
+                self._error = explain_failure(failure)
+                self._surveys.due = 0.0
             self._probes.due = self._clock.monotonic() + self._probes.pause
             if now < self._unsettled_until:
                 self._surveys.shorten_pause(now)
@@ -208,7 +214,8 @@ class ClusterWatcher:
 
     async def _probe(self, surveyor: Surveyor) -> bool:
         """Renew the quorum's offsets; returns whether all nodes have kept their state."""
-        last, overview = self._survey, self._overview
+        last = self._survey
+        overview = self._overview
         if last is None or overview is None:
             return False
         with self._round(self._probes, lambda: len(last.brokers)):
@@ -222,13 +229,15 @@ class ClusterWatcher:
         overview = with_marks(overview_of(survey), self._marks)
         self._timeline.take(survey, overview, self._clock.wall_ms())
         worst = worst_first(overview.lagging)
-        self._survey, self._overview = survey, replace(overview, lagging=tuple(worst[:MAX_LAGGING]))
+        self._survey = survey
+        self._overview = replace(overview, lagging=tuple(worst[:MAX_LAGGING]))
         if not isinstance(survey.topics, Unknown) and survey.topics != self._listed:
             self._list(survey.topics)
 
     def _list(self, topics: Sequence[CachedTopic]) -> None:
         listed = topic_list(topics, self.traffic.measures)
-        self._listed, self.topics = topics, replace(listed, gaps=self._hidden_topics + listed.gaps)
+        self._listed = topics
+        self.topics = replace(listed, gaps=self._hidden_topics + listed.gaps)
 
     async def _measure(self, surveyor: Surveyor) -> None:
         """Measure, if a measurement is due. The second measurement comes early, because a rate needs two."""
@@ -257,7 +266,8 @@ class ClusterWatcher:
                 mirrored = read_only_topics(await visible_mirrors(self._target))
                 self.mirrored = {name: each.mirror for name, each in mirrored.items()}
         topics = await fetch_topics(self._target)
-        now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
+        now = self._clock.monotonic()
+        now_ms = self._clock.wall_ms()
         measures = await measure_topics(self._target, topics, storage)
         self.traffic.take_topics(topics, measures, now, now_ms)
         self._list(topics)
@@ -267,7 +277,8 @@ class ClusterWatcher:
         self.groups = GroupList(tuple(map(self.stalls.marked, groups)), self._hidden_groups + listed.gaps)
         self.traffic.take_groups(self.groups, now_ms)
         self.queues = await self._queue_reader.listed(self.groups)
-        self._measured_ms, self._gaps = now_ms, tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
+        self._measured_ms = now_ms
+        self._gaps = tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
 
     async def _read_marks(self, surveyor: Surveyor) -> None:
         if self._survey is not None and self._clock.monotonic() >= self._marks_due:

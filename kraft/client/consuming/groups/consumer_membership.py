@@ -34,7 +34,9 @@ from kraft.client.coordinators import Coordinator, top_error
 CONSUMER_PROTOCOL = "consumer"
 """The name of this protocol in `GroupOptions.protocols`."""
 
-_JOIN, _LEAVE, _LEAVE_STATIC = 0, -1, -2
+_JOIN = 0
+_LEAVE = -1
+_LEAVE_STATIC = -2
 """Member epochs with a special meaning."""
 
 _FIRST_INTERVAL = 0.05

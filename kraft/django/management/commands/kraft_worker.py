@@ -68,7 +68,8 @@ class Command(BaseCommand):  # type: ignore[misc]
         if not isinstance(backend, KraftBackend):
             raise CommandError(f"TASKS has no KraftBackend with the alias {alias!r}. Pass --backend.")
         options = checked_flags(flags, backend.queues, self._script)
-        worker = self._worker = Worker(backend.checked_options, options)
+        worker = Worker(backend.checked_options, options)
+        self._worker = worker
         if flags["load_only"]:
             return
         log_to_console(options.log_level)

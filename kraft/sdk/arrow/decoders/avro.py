@@ -63,7 +63,8 @@ class AvroDecoder(SchemaDecoder):
         self._schema = schema
         self._budget = FieldBudget()
         self._names = 0
-        root, survey = schema.types.root, _Survey(schema.types)
+        root = schema.types.root
+        survey = _Survey(schema.types)
         # The compiled reader has no limit of depth, so a deep value would end the process.
         self._read: Any = _read_py.schemaless_reader if survey.is_recursive else fastavro.schemaless_reader
         shape = self._shape(root, ())
@@ -153,7 +154,8 @@ class AvroDecoder(SchemaDecoder):
         return struct_shape(fields, dict.get, hints)
 
     def _hints(self, field: Definition, record_name: str) -> Hints:
-        full, listed = self._schema.types.expand(field["type"]), field.get("aliases")
+        full = self._schema.types.expand(field["type"])
+        listed = field.get("aliases")
         aliases = tuple(map(str, listed)) if isinstance(listed, list) else ()
         default = field.get("default")
         has_default = default is not None
@@ -225,7 +227,8 @@ class _Survey:
 
 def _first_name(record: Definition) -> str:
     """The full name under which earlier versions of a record may have been written."""
-    aliases, namespace = record.get("aliases"), record["name"].rpartition(".")[0]
+    aliases = record.get("aliases")
+    namespace = record["name"].rpartition(".")[0]
     if not isinstance(aliases, list) or not aliases:
         return str(record["name"])
     return f"{namespace}.{aliases[0]}" if namespace and "." not in str(aliases[0]) else str(aliases[0])
@@ -245,7 +248,8 @@ def _without_branch_names(value: Any) -> Any:
 
 
 def _scalar(full: Definition) -> Shape:
-    kind, shape = full["type"], _PLAIN[full["type"]]
+    kind = full["type"]
+    shape = _PLAIN[full["type"]]
     meaning = logical_type(full) or str(full.get("connect.name"))
     if kind in ("int", "long"):
         return shape._replace(finish=partial(leniently, NUMBERS_AS_TIMES.get(meaning, same)))

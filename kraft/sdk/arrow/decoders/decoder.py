@@ -47,7 +47,8 @@ class Decoder(ABC):
 
     def decode(self, bodies: pa.Array, *, is_careful: bool = False) -> Iterator[DecodedRows]:
         """Decode values that are not null. With `is_careful`, only the reference decoder runs."""
-        numbers, parts = row_numbers(len(bodies)), [(0, len(bodies))]
+        numbers = row_numbers(len(bodies))
+        parts = [(0, len(bodies))]
         attempts = 0 if is_careful else 16
         while parts:
             start, count = parts.pop()

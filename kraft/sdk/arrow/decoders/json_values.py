@@ -196,14 +196,16 @@ def _normal_collection(value: Any, declared: Kind, depth: int) -> tuple[Any, Kin
         items, common = _normal_items(items, declared.item, depth)
         return list(zip(value, items, strict=True)), MapOf(common)
     fields = declared if isinstance(declared, dict) else {}
-    parts, kinds = {}, {}
+    parts = {}
+    kinds = {}
     for name, part in value.items():
         parts[name], kinds[name] = _normal(part, fields.get(name), depth)
     return parts, kinds
 
 
 def _normal_items(values: list[Any], declared: Kind, depth: int) -> tuple[list[Any], Kind]:
-    items, common = [], None
+    items = []
+    common = None
     for value in values:
         item, kind = _normal(value, declared, depth)
         items.append(item)
@@ -280,7 +282,8 @@ def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
         outer = (*outer, id(node))
         if isinstance(reference := node.get("$ref"), str):
             name, _, pointer = reference.partition("#")
-            target = document = documents.get(name) if name else document
+            target = documents.get(name) if name else document
+            document = target
             for step in pointer.split("/")[1:]:
                 target = target.get(step) if isinstance(target, dict) else None
             return walk(target, document, outer)

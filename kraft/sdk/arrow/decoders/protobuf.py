@@ -61,7 +61,8 @@ class ProtobufDecoder(SchemaDecoder):
             import ptars
 
             file = descriptor_pb2.FileDescriptorProto(name="bare.proto", package="bare", syntax="proto2")
-            name, pool = _add_bare(file, descriptor), descriptor_pool.DescriptorPool()
+            name = _add_bare(file, descriptor)
+            pool = descriptor_pool.DescriptorPool()
             pool.Add(file)
             bare = pool.FindMessageTypeByName(name)
             self._handler = ptars.HandlerPool([bare.file]).get_for_message(bare)

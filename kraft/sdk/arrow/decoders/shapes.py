@@ -88,7 +88,8 @@ def fields_of(structs: pa.Array) -> dict[str, pa.Array]:
 def entries_of(lists: pa.Array) -> tuple[pa.Array, pa.Array]:
     """The offsets of lists or maps, counted from 0, and the items that these offsets select."""
     offsets = lists.offsets
-    first, end = offsets[0], offsets[-1]
+    first = offsets[0]
+    end = offsets[-1]
     return pc.subtract(offsets, first), lists.values.slice(first.as_py(), end.as_py() - first.as_py())
 
 

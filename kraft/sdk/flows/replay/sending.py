@@ -104,7 +104,8 @@ class DeadLetterReplay:
         """The partitions and offsets of the dead letters that have shared a committed record."""
 
     def _writer_for(self, prefix: str) -> TransactionWriter:
-        name, on_acknowledged = f"{prefix}-replay", self._acknowledged.append
+        name = f"{prefix}-replay"
+        on_acknowledged = self._acknowledged.append
         return TransactionWriter(
             self._runtime, name, BURST_TIMEOUT_MS, copies=True, on_acknowledged=on_acknowledged
         )
@@ -174,7 +175,9 @@ class DeadLetterReplay:
 
     async def flush(self) -> None:
         """Commit the queued records. On Kafka, that also restarts the time until the marks expire."""
-        queued, self._queued, self._size = self._queued, [], 0
+        queued = self._queued
+        self._queued = []
+        self._size = 0
         self._acknowledged.clear()
         records = await self._write(queued)
         self.sent.update(each.topic for each in records)
@@ -183,9 +186,11 @@ class DeadLetterReplay:
 
     async def _write(self, queued: list[QueuedLetter]) -> list[EncodedRecord]:
         """Returns the records that this replay has committed."""
-        now, backoff = asyncio.get_running_loop().time, Backoff(self._runtime.cluster.options.retry)
+        now = asyncio.get_running_loop().time
+        backoff = Backoff(self._runtime.cluster.options.retry)
         deadline = now() + self._patience
-        chosen, may_be_committed = queued, False
+        chosen = queued
+        may_be_committed = False
         while True:
             is_writing = False
             try:
@@ -196,7 +201,8 @@ class DeadLetterReplay:
                 chosen = self._merged(queued)
                 if any(each.others for each in chosen) and not self._has_room(queued, chosen):
                     chosen = self._merged(queued, takes_along=False)
-                is_writing, may_be_committed = True, False
+                is_writing = True
+                may_be_committed = False
                 await self._commit(queued, chosen)
                 break
             except KafkaError as error:
@@ -237,7 +243,8 @@ class DeadLetterReplay:
         self, letter: Letter, outgoing: EncodedRecord, failures: tuple[Failure, ...]
     ) -> EncodedRecord:
         """Only a record that returns to its origin gets an address: another topic has other groups."""
-        origin, topic = origin_of(letter.record.headers), outgoing.topic
+        origin = origin_of(letter.record.headers)
+        topic = outgoing.topic
         if origin is None or origin.topic != topic:
             return outgoing
         groups = self.destinations.addressees(topic, [each.group for each in failures])
@@ -274,15 +281,18 @@ class DeadLetterReplay:
             if self._other_prefix is None:
                 raise
             await self._writer.close()
-            self._writer, self._other_prefix = self._writer_for(f"{self._other_prefix}-{self._group}"), None
+            self._writer = self._writer_for(f"{self._other_prefix}-{self._group}")
+            self._other_prefix = None
             await self._writer.prepare()
 
     async def _commit(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> None:
-        offsets, metadata = {}, {}
+        offsets = {}
+        metadata = {}
         for index, marks in self._marks_after(queued, chosen).items():
             partition = TopicPartition(self.topic, index)
             if len(text := marks.metadata()) <= MAX_METADATA:
-                offsets[partition], metadata[partition] = marks.first_unmarked, text
+                offsets[partition] = marks.first_unmarked
+                metadata[partition] = text
             elif not all(each.again for each in chosen):
                 raise UsageError(
                     f"Too many replayed dead letters of {self.topic}-{index} lie between others to be "

@@ -26,7 +26,8 @@ class TaskReader:
 
     async def read(self, partition: TopicPartition, offset: int) -> DecodedRecord | None:
         """The record at `offset`, or None if the record is gone. Raises KafkaError."""
-        fetcher, deadline = self._fetcher, asyncio.get_running_loop().time() + self._timeout
+        fetcher = self._fetcher
+        deadline = asyncio.get_running_loop().time() + self._timeout
         fetcher.add({partition: Found(offset)})
         try:
             while True:

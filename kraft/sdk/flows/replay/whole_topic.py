@@ -30,8 +30,10 @@ async def replay_topic[K, V](
     all_groups: bool,
 ) -> int:
     """Send the failed records that `group` has not replayed, or `again` all of them. Returns their number."""
-    runtime, options = topic.runtime, whole_topic_options()
-    options["until_end"], options["isolation_level"] = True, "read_committed"
+    runtime = topic.runtime
+    options = whole_topic_options()
+    options["until_end"] = True
+    options["isolation_level"] = "read_committed"
     allowed = ReplayOrigins(runtime, topic.name, origins)
 
     async def chosen() -> AsyncGenerator[tuple[Letter, Origin | str]]:

@@ -29,6 +29,7 @@ class Grants(set[Hashable]):
         if acls is not self.acls or principal is not self.principal or len(self) >= MAX_GRANTS:
             self.clear()
             self.written.clear()
-            self.acls, self.principal = acls, principal
+            self.acls = acls
+            self.principal = principal
         if len(name) <= MAX_NAME_LENGTH:
             self.add(key)

@@ -37,8 +37,10 @@ class ClientRights:
 
     def allows(self, request: Request, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Decide a read or a write. The audit log gets each denial, and a connection's first grant."""
-        session, key = request.connection.session, (operation, kind, name)
-        grants, acls = session.grants, self._metadata.image.acls
+        session = request.connection.session
+        key = (operation, kind, name)
+        grants = session.grants
+        acls = self._metadata.image.acls
         if key in grants and grants.acls is acls and grants.principal is session.principal:
             return True
         if not self.control.allows(caller_of(request), AuditedAction(*key)):
@@ -55,7 +57,8 @@ class ClientRights:
     def was_allowed(self, request: Request, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Whether an earlier `allows` still holds. A fast path leaves other requests to its general path."""
         session = request.connection.session
-        grants, acls = session.grants, self._metadata.image.acls
+        grants = session.grants
+        acls = self._metadata.image.acls
         return (
             (operation, kind, name) in grants
             and grants.acls is acls
@@ -84,8 +87,10 @@ class ClientRights:
         An unknown id is refused here, because the topic might be known by the time the handler looks.
         WRITE on a delay topic needs WRITE on its topic too.
         """
-        session, key = request.connection.session, (operation, topic)
-        grants, acls = session.grants, self._metadata.image.acls
+        session = request.connection.session
+        key = (operation, topic)
+        grants = session.grants
+        acls = self._metadata.image.acls
         if key in grants and grants.acls is acls and grants.principal is session.principal:
             return None
         name = self.topic_name(topic)
@@ -106,7 +111,8 @@ class ClientRights:
     def topic_filter(self, request: Request) -> Callable[[str], bool]:
         """A test whether the client may describe a topic, which follows later changes of the ACLs."""
         session = request.connection.session
-        principal, host = session.principal, session.address[0]
+        principal = session.principal
+        host = session.address[0]
         return lambda name: self.control.would_allow(
             principal, host, AuditedAction(AclOperation.DESCRIBE, ResourceType.TOPIC, name)
         )
@@ -121,6 +127,7 @@ class ClientRights:
 
 def caller_of(request: Request) -> AuditedCaller:
     """The client and its request, as the audit log shows them."""
-    session, header = request.connection.session, request.header
+    session = request.connection.session
+    header = request.header
     name = SERVED_APIS[header.api_key].name
     return AuditedCaller(session.principal, session.address, session.listener, name, header.client_id or "")

@@ -125,7 +125,8 @@ class Screening:
 def _split[T](
     items: Iterable[T], check: Callable[[T], Denial | None]
 ) -> Steps[tuple[list[T], list[tuple[T, Denial]]]]:
-    allowed, refused = [], []
+    allowed = []
+    refused = []
     for item in items:
         denial = check(item)
         if denial is None:

@@ -38,7 +38,8 @@ class KeptList:
 
     def follow(self, image: MetadataImage, *, is_coordinator: bool) -> None:
         """Take the points that an image records."""
-        before, self._image = self._image, image if is_coordinator else EMPTY_IMAGE
+        before = self._image
+        self._image = image if is_coordinator else EMPTY_IMAGE
         if self._image.bucket.url != before.bucket.url:
             self._update(())
         elif self._image.kept_points is not before.kept_points:

@@ -23,7 +23,8 @@ async def gather_problems(
     base: BrokerBase, own: Iterable[str], *, only_delays: bool = False
 ) -> list[BackupProblem]:
     """The lines of this broker, and of the other active brokers."""
-    image, own_id = base.metadata.image, base.identity.node_id
+    image = base.metadata.image
+    own_id = base.identity.node_id
 
     async def ask(broker_id: int) -> Iterable[str]:
         if broker_id == own_id:

@@ -39,14 +39,16 @@ class BucketService:
 
     def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
         self._syncs = syncs
-        access = self.access = BucketAccess(base, open_store, self._catalog_changed)
+        access = BucketAccess(base, open_store, self._catalog_changed)
+        self.access = access
         self.inspector = Inspector(access)
         calls = Calls(base)
         scrubber = Scrubber(access, calls)
         self.backup = BackupState(access, calls, scrubber)
         self._log_starts = LogStarts(access)
         self.reads = RemoteReads(access)
-        guard = self.guard = DeletionGuard(access)
+        guard = DeletionGuard(access)
+        self.guard = guard
         self.restores = TopicRestores(access)
         self.last_rounds = LastRounds(access, calls)
         self._mender = Mender(access, calls)

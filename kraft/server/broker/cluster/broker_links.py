@@ -72,9 +72,10 @@ class BrokerLinks(Part):
 
     def _open_link(self, broker: BrokerImage) -> Peer:
         broker_id = broker.broker_id
-        peer = self._peers[broker_id] = self._make_peer(
+        peer = self._make_peer(
             broker_id, _address(broker), partial(self._reconnected, broker_id), partial(self._lost, broker_id)
         )
+        self._peers[broker_id] = peer
         self._unlinked.add(broker_id)
         self._follow(peer, broker)
         peer.start(self._dials if is_large(self._image) else None)
@@ -89,13 +90,15 @@ class BrokerLinks(Part):
 
     def metadata_received(self, image: MetadataImage) -> None:
         """Update the links from the registered brokers and their addresses."""
-        before, self._image = self._image, image
+        before = self._image
+        self._image = image
         if image.brokers is before.brokers:
             return
         for broker_id in sorted(self._peers.keys() - image.brokers.keys()):
             self._close_link(broker_id)
         for broker_id, peer in self._peers.items():
-            was, broker = before.brokers[broker_id], image.brokers[broker_id]
+            was = before.brokers[broker_id]
+            broker = image.brokers[broker_id]
             if broker is not was or is_large(image) != is_large(before):
                 self._follow(peer, broker)
             if broker.fenced and not was.fenced and broker.epoch == was.epoch:

@@ -53,7 +53,8 @@ class ContactWatch(Part):
 
     def tick(self, now: float) -> None:
         """Report broken links, and step aside or return."""
-        elapsed, self._ticked_at = now - self._ticked_at, now
+        elapsed = now - self._ticked_at
+        self._ticked_at = now
         ran = elapsed if elapsed < LONG_STALL else 0.0  # a pause of this process is no silence of others
         image = self._metadata.image
         is_alone = len(image.brokers) == 1 and self._replicas.local_id in image.brokers

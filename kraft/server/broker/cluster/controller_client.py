@@ -162,7 +162,8 @@ class ControllerClient:
                     self.note_leader(leader_named_by(error))
                     continue
                 self._replied(peer)
-                self.leader_id, self.replied_at = peer.peer_id, self._monotonic()
+                self.leader_id = peer.peer_id
+                self.replied_at = self._monotonic()
                 self._on_active(peer.peer_id)
                 return reply.value
             if self._monotonic() + RETRY_BACKOFF >= deadline:
@@ -207,7 +208,8 @@ class ControllerClient:
 
     def retry_now(self) -> None:
         """End the backoff of the waiting calls, because a link is up or a controller was elected."""
-        news, self._news = self._news, asyncio.Event()
+        news = self._news
+        self._news = asyncio.Event()
         news.set()
 
     def note_leader(self, leader_id: int | None) -> None:

@@ -96,7 +96,8 @@ class ControllerLinks:
         for peer_id, address in voters.items():
             peer = self.peers.get(peer_id)
             if peer is None and len(self.peers) < MAX_LINKS:
-                peer = self.peers[peer_id] = self._link_to(peer_id, address)
+                peer = self._link_to(peer_id, address)
+                self.peers[peer_id] = peer
                 peer.start()
             elif peer is not None and peer_id != self._node_id:
                 # A working address stays: the broker may reach a controller under another name.

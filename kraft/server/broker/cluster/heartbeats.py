@@ -23,7 +23,8 @@ class Heartbeats(Part):
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Report another broker's handover as applied, and the state of the logs after the first image."""
-        base, lifecycle = self._base, self._lifecycle
+        base = self._base
+        lifecycle = self._lifecycle
         if any(new and new.state is BrokerState.SHUTTING_DOWN for _, new in delta.brokers.values()):
             lifecycle.heartbeat_now()  # that broker waits until all have applied its handover
         if delta.old.offset < base.controller.broker_epoch:

@@ -126,7 +126,8 @@ class Isolation(Part):
 
     def _majority_at(self, now: float, *contacts: Mapping[int, float]) -> float:
         brokers = self._metadata.image.brokers
-        asked, own = self._asked(), machine_of(brokers, self._local_id)
+        asked = self._asked()
+        own = machine_of(brokers, self._local_id)
         latest: dict[int, float] = {}  # the brokers of a machine count once
         for broker in asked:
             if broker.active:

@@ -324,7 +324,8 @@ class ShardHost[S: Shard]:
         if self._was_blocked:
             self._was_blocked = False
             self.shard.resumed(self._clock.monotonic())
-        now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
+        now = self._clock.monotonic()
+        now_ms = self._clock.wall_ms()
         shard: object = self.shard
         if is_date_held() and isinstance(shard, ExpiringShard):
             shard.postpone_expiry(now)
@@ -359,12 +360,14 @@ class ShardHost[S: Shard]:
         """Add a decision's records to the next batch, and replay them."""
         written = decision.records
         self._make_room(size_of(written), decision.producer)
-        first_offset, self._end = self._end, self._end + len(written)
+        first_offset = self._end
+        self._end = self._end + len(written)
         try:
             if decision.replay_all is None:
                 self._add_each(written, first_offset, now_ms)
             else:
-                keys, values = list(map(key_of, written)), list(map(value_of, written))
+                keys = list(map(key_of, written))
+                values = list(map(value_of, written))
                 self._records += zip(repeat(now_ms), keys, values)
                 decision.replay_all(first_offset)
                 if self.live is not None:
@@ -396,12 +399,16 @@ class ShardHost[S: Shard]:
         self._producer = producer
 
     def _add_each(self, written: tuple[LogRecord, ...], first_offset: int, now_ms: int) -> None:
-        producer, producer_id, producer_epoch = self._producer, NO_PRODUCER_ID, -1
+        producer = self._producer
+        producer_id = NO_PRODUCER_ID
+        producer_epoch = -1
         if producer is not None:
-            producer_id, producer_epoch = producer.producer_id, producer.producer_epoch
+            producer_id = producer.producer_id
+            producer_epoch = producer.producer_epoch
         transactional = producer is not None
         for offset, each in enumerate(written, first_offset):
-            key, value = each.key, each.value
+            key = each.key
+            value = each.value
             timestamp = each.timestamp_ms if each.timestamp_ms >= 0 else now_ms
             self._records.append((timestamp, key, value))
             record = LogRecord(key, value, timestamp, offset, producer_id, producer_epoch, transactional)
@@ -423,8 +430,11 @@ class ShardHost[S: Shard]:
         self._is_flush_due = False
         if not self._records:
             return
-        written, self._records, self._size = self._records, [], BATCH_OVERHEAD
-        producer, self._producer = self._producer, None
+        written = self._records
+        self._records = []
+        self._size = BATCH_OVERHEAD
+        producer = self._producer
+        self._producer = None
         if producer is None:
             batch = build_batch(written)
         else:
@@ -534,7 +544,8 @@ class ShardHost[S: Shard]:
 
     def unload(self) -> None:
         """Unload the shard. Waiting requests get NOT_COORDINATOR."""
-        self._unloaded = error = KafkaError(ErrorCode.NOT_COORDINATOR)
+        error = KafkaError(ErrorCode.NOT_COORDINATOR)
+        self._unloaded = error
         self._records = []
         if self._late_flush is not None:
             self._late_flush.cancel()

@@ -81,7 +81,8 @@ class InternalTopics:
             require(self._metadata.image, Level.SCHEMAS, "The schema registry")
         task = self._creating.get(name)
         if task is None:
-            task = self._creating[name] = asyncio.ensure_future(self._create(name))
+            task = asyncio.ensure_future(self._create(name))
+            self._creating[name] = task
             task.add_done_callback(lambda _: self._creating.pop(name, None))
         # Cancelling the first caller must not cancel the creation.
         await shielded(task)
@@ -101,13 +102,15 @@ class InternalTopics:
 
     def _topic(self, name: str) -> NewTopic:
         number = self._configuration.number
-        prefix, wanted = _PREFIXES[name], wanted_topics(self._configuration)[name]
+        prefix = _PREFIXES[name]
+        wanted = wanted_topics(self._configuration)[name]
         # Kafka waits for one broker per replica, so a small cluster would wait for ever.
         # `internal_topic_growth` adds the missing replicas when brokers join.
         image = self._metadata.image
         machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
         replicas = min(wanted.replicas, max(machines, 1))
-        partitions, values = 1, dict(INTERNAL_TOPIC_CONFIGS[name])
+        partitions = 1
+        values = dict(INTERNAL_TOPIC_CONFIGS[name])
         if name != SCHEMAS:
             partitions = number(f"{prefix}.num.partitions")
             values["segment.bytes"] = str(max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES))

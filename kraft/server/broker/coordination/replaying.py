@@ -60,9 +60,11 @@ class Replay[S: Shard]:
         start = 0
         if (checkpoint := (yield from self._find_checkpoint())) is not None:
             if (yield from self._replay_listed(iter(checkpoint.offsets))):
-                start, self.live.checkpointed = checkpoint.end, self.live.written
+                start = checkpoint.end
+                self.live.checkpointed = self.live.written
             else:
-                self.shard, self.live = self._make_shard(), LiveRecords()
+                self.shard = self._make_shard()
+                self.live = LiveRecords()
         yield from self._replay_from(max(start, self._log.start_offset))
 
     def _read(self, offset: int, max_bytes: int) -> LogSteps[Batches]:
@@ -70,10 +72,13 @@ class Replay[S: Shard]:
 
     def _find_checkpoint(self) -> LogSteps[Checkpoint | None]:
         """Search backwards, in ranges of offsets that grow until a range fills one read."""
-        end, width = self._log.end_offset, _FIRST_SEARCH_WIDTH
+        end = self._log.end_offset
+        width = _FIRST_SEARCH_WIDTH
         while end > self._log.start_offset:
-            start = offset = max(end - width, self._log.start_offset)
-            latest, size = None, 0
+            start = max(end - width, self._log.start_offset)
+            offset = start
+            latest = None
+            size = 0
             while offset < end:
                 batches, offset = yield from self._reader.read(offset, REPLAYED_BYTES_PER_STEP, up_to=end)
                 if not batches:

@@ -359,8 +359,10 @@ class CoordinatorRuntime[S: Shard]:
         return Replay(loading.partition, partial(self._make_shard, loading.partition.index, loading.epoch))
 
     def _activate(self, loading: _Loading, replay: Replay[S]) -> None:
-        index, shard = loading.partition.index, replay.shard
-        clock, timeout = self._context.clock, self._context.commit_timeout
+        index = loading.partition.index
+        shard = replay.shard
+        clock = self._context.clock
+        timeout = self._context.commit_timeout
         live = None if self._context.checkpoints is None else replay.live
         host = ShardHost(shard, live, loading.partition, clock, timeout, self._failed, self._on_events)
         self._states[index] = host
@@ -386,7 +388,8 @@ class CoordinatorRuntime[S: Shard]:
         async with asyncio.TaskGroup() as group:
             while True:
                 self._wake.clear()
-                waiting, self._to_load = self._to_load, []
+                waiting = self._to_load
+                self._to_load = []
                 for loading in waiting:
                     group.create_task(self._load(loading))
                 while self._to_checkpoint:
@@ -428,7 +431,8 @@ class CoordinatorRuntime[S: Shard]:
     async def _tick(self) -> float:
         """Tick the shards that are due; return the next deadline."""
         monotonic = self._context.clock.monotonic
-        earliest, pace = FOREVER, Pace(monotonic, WorkClass.CONTROL)
+        earliest = FOREVER
+        pace = Pace(monotonic, WorkClass.CONTROL)
         for index, host in tuple(self._states.items()):
             if not isinstance(host, ShardHost) or self._states.get(index) is not host:
                 continue
@@ -460,7 +464,8 @@ class CoordinatorRuntime[S: Shard]:
 
     async def _load_once(self, loading: _Loading) -> bool:
         """Replay the log and start the shard; return True if the load must be retried."""
-        partition, index = loading.partition, loading.partition.index
+        partition = loading.partition
+        index = loading.partition.index
         started = self._context.clock.monotonic()
         try:
             replay = self._new_replay(loading)

@@ -63,7 +63,8 @@ class Ballast:
         self._storage = storage
         self._path = f"{directory}/{BALLAST}"
         self._lock = threading.Lock()
-        self.size = self.full_size = self._size_on_disk()
+        self.size = self._size_on_disk()
+        self.full_size = self.size
         """`size` is in bytes. `full_size` is the size before the writes that have cut into the ballast."""
 
     def _size_on_disk(self) -> int:

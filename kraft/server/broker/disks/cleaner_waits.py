@@ -44,7 +44,8 @@ class CleanerWaits:
 
     def watch(self, due: set[tuple[bytes, int]]) -> None:
         """Set the logs that are due, before each cleaning. Without any, the cleaner has caught up."""
-        self._due, self._has_warned = due, False
+        self._due = due
+        self._has_warned = False
         self._unpaid.clear()
         if not due:
             self._allowance = BURST_BYTES
@@ -73,7 +74,8 @@ class CleanerWaits:
             )
         loop = asyncio.get_running_loop()
         timer = loop.call_later(LONGEST_WAIT, self._expire, who, self._reads)
-        wait = self._waiting[who] = _Wait(self._unpaid.pop(who), loop.create_future(), timer)
+        wait = _Wait(self._unpaid.pop(who), loop.create_future(), timer)
+        self._waiting[who] = wait
         return wait.ended
 
     def note_read(self, size: int) -> None:

@@ -48,7 +48,8 @@ class DirectoryStates:
         """Whether the cluster's level allows offline directories and moves."""
         self._on_offline = on_offline
         self._vital = vital
-        self._node_id, self._topics = -1, TopicsImage()
+        self._node_id = -1
+        self._topics = TopicsImage()
         self._events = Events("log")
         for path, reason in (unusable or {}).items():
             self._take_offline(path, reason)
@@ -59,7 +60,8 @@ class DirectoryStates:
 
     def follow(self, node_id: int, topics: TopicsImage) -> None:
         """Take the newest topics, before the replicas of the broker `node_id` get them."""
-        self._node_id, self._topics = node_id, topics
+        self._node_id = node_id
+        self._topics = topics
 
     def tied_to(self, topic_id: UUID, index: int) -> Collection[str] | None:
         """The directories in which a replica's log counts (see `reported_logs`); None for all."""

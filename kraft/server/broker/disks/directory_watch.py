@@ -58,7 +58,8 @@ class DirectoryWatch(Part):
 
     def metadata_received(self, image: MetadataImage) -> None:
         """Follow an image of this incarnation, before the replicas get the image. Raises StorageError."""
-        before, self._image = self._image, image
+        before = self._image
+        self._image = image
         self._states.follow(self._node_id, image.topics)
         if image.features is not before.features:
             self._states.may_go_offline = allows(image, Level.SELF_MANAGEMENT)
@@ -85,7 +86,8 @@ class DirectoryWatch(Part):
         self._revise_report()
 
     def _revise_report(self) -> None:
-        states, broker = self._states, self._image.brokers.get(self._node_id)
+        states = self._states
+        broker = self._image.brokers.get(self._node_id)
         if broker is None or not states.may_go_offline:
             return
         offline = tuple(states.ids[path] for path in states.offline if path in states.ids)
@@ -106,7 +108,8 @@ class DirectoryWatch(Part):
 
     def _unconfirmed_replicas(self) -> tuple[OfflineReplica, ...]:
         """The offline logs that the metadata still count on. The metadata take charge of the others."""
-        logs, unconfirmed = self._directories.offline_logs, []
+        logs = self._directories.offline_logs
+        unconfirmed = []
         for key in tuple(logs):
             partition = self._image.topics.partition(*key)
             if (

@@ -43,7 +43,8 @@ class DirtyRanges:
         """Set when a measurement is due."""
         self._behind = behind
         self._ranges: dict[SegmentFile, tuple[int, int]] = {}
-        self._measures_from = self._writes_from = PIECE
+        self._measures_from = PIECE
+        self._writes_from = PIECE
         self._waits_from = 2 * PIECE
         self._sweeps_from = _FEW_FILES
         """The number of files at which the closed files are forgotten."""

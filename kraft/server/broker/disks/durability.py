@@ -141,7 +141,8 @@ class Durability(Part):
         while True:
             await wake.wait()
             wake.clear()
-            wanted, self._unsynced[lane] = self._unsynced[lane], {}
+            wanted = self._unsynced[lane]
+            self._unsynced[lane] = {}
             await self.syncs.sync(wanted)
 
     async def sync_for_stop(self) -> None:
@@ -210,8 +211,10 @@ class Durability(Part):
 
     async def _free_space(self) -> None:
         """While a disk is nearly full, apply retention and remove deleted files without waiting."""
-        reserve, changed = self._directories.reserve, self._space_changed
-        states, (shortest, longest) = self._directories.states, FREEING_PAUSES
+        reserve = self._directories.reserve
+        changed = self._space_changed
+        states = self._directories.states
+        (shortest, longest) = FREEING_PAUSES
         while True:
             while not any(
                 each.is_tight and each.path not in states.offline for each in reserve.volumes.values()
@@ -237,7 +240,8 @@ class Durability(Part):
 
     def _delete_some(self, partition: LocalReplica, spared: SparedRecords, now_ms: int) -> int | Busy:
         """Delete the segments of one step, and return their number."""
-        log, tasks = partition.log, spared.tasks
+        log = partition.log
+        tasks = spared.tasks
         start = log.requested_start
         count = log.apply_retention(
             now_ms,
@@ -304,7 +308,8 @@ async def remove_segments(replica: LocalReplica, remove_some: Callable[[], int |
 
     Segments that are written meanwhile wait for the next round, or other logs might wait for ever.
     """
-    removed, present = 0, replica.log.segment_count
+    removed = 0
+    present = replica.log.segment_count
     while removed < present:
         count: int = await when_at_hand(remove_some)
         if not count:

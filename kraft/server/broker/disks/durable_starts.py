@@ -107,8 +107,10 @@ class DurableStarts(Part):
             while True:
                 await self._has_work.wait()
                 self._has_work.clear()
-                replicas, self._waiting = self._waiting, {}
-                written, self._written = self._written, asyncio.Event()
+                replicas = self._waiting
+                self._waiting = {}
+                written = self._written
+                self._written = asyncio.Event()
                 with self._base.directories.states.tolerating():
                     await self._durability.syncs.sync(replicas)
                     await self._durability.write_checkpoints()

@@ -24,7 +24,8 @@ class FileJobs:
     @contextlib.contextmanager
     def running(self, name: PartitionName, job: Callable[[], None]) -> Iterator[Callable[[], None]]:
         """Provide `job` with its lock. Leave the block when the thread has ended."""
-        lock = self._locks[name] = threading.Lock()
+        lock = threading.Lock()
+        self._locks[name] = lock
 
         def locked_job() -> None:
             with lock:

@@ -35,7 +35,8 @@ class FullDisks(Part):
 
     def tick(self, now: float) -> None:  # noqa: ARG002 - see `Part`
         """Create the logs for which no disk had room, as soon as a log directory is not full."""
-        volumes, online = self._reserve.volumes, self._directories.states.online
+        volumes = self._reserve.volumes
+        online = self._directories.states.online
         if self._replicas.postponed and not all(volumes[path].is_full for path in online):
             self._open_postponed()
 

@@ -66,7 +66,8 @@ class FutureLogs:
 
     def take_found(self) -> list[tuple[TopicIdPartition, str]]:
         """The future logs of the previous process, with their replicas' keys. Each is returned once."""
-        found, self._found = self._found, []
+        found = self._found
+        self._found = []
         return found
 
     def create(self, replica: LocalReplica, target: str) -> str:
@@ -77,7 +78,9 @@ class FutureLogs:
 
     def copy_steps(self, replica: LocalReplica, copy: LogCopy) -> LogSteps[None]:
         """Give a future log its topic id, and copy one round. Also raises as `LogCopy.steps` does."""
-        storage, future, topic_id = self._storage, copy.directory, UUID(bytes=replica.key[0])
+        storage = self._storage
+        future = copy.directory
+        topic_id = UUID(bytes=replica.key[0])
         yield from in_thread(
             lambda: write_topic_id(storage, future, topic_id, read_topic_ids(storage, future))
         )
@@ -100,7 +103,9 @@ class FutureLogs:
 
     def preparation_steps(self, replica: LocalReplica, future: str) -> LogSteps[None]:
         """Store what a start needs to resume the future log. Also raises FileNotFoundError."""
-        storage, log, key = self._storage, replica.log, (replica.topic, replica.index)
+        storage = self._storage
+        log = replica.log
+        key = (replica.topic, replica.index)
         self.discard(_directory(replica, parent_of(future)))  # left from an interrupted creation
         storage.open(f"{future}/{MOVED_IN}", create=True).close()
         if log.start_offset != log.first_segment_offset:  # a stray log carries its checkpoints
@@ -117,7 +122,8 @@ class FutureLogs:
         A failed swap may leave two copies that count. The replica then goes offline, so that both have all
         acknowledged records. Also raises as `LogCopy.steps` does, with the log in its old directory.
         """
-        future, source = copy.directory, parent_of(replica.log.directory)
+        future = copy.directory
+        source = parent_of(replica.log.directory)
         try:
             obstacle = yield from self._swap(replica, copy, may_swap)
             if parent_of(replica.log.directory) == source:
@@ -134,9 +140,12 @@ class FutureLogs:
         self, replica: LocalReplica, copy: LogCopy, may_swap: Callable[[], bool]
     ) -> LogSteps[Exception | None]:
         """Returns the error that has prevented the swap without a disk's failure."""
-        storage, log = self._storage, replica.log
-        old, target = log.directory, parent_of(copy.directory)
-        stray, remains = f"{_stem(replica, target)}{STRAY}", ""
+        storage = self._storage
+        log = replica.log
+        old = log.directory
+        target = parent_of(copy.directory)
+        stray = f"{_stem(replica, target)}{STRAY}"
+        remains = ""
         try:
             move_directory(storage, copy.directory, stray)
             copy.directory = stray

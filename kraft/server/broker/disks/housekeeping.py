@@ -22,7 +22,8 @@ class Housekeeping(Part):
 
     async def run(self) -> None:
         """Clear what earlier processes have left, then move logs until cancelled."""
-        directories, clock = self._base.directories, self._base.clock
+        directories = self._base.directories
+        clock = self._base.clock
         self._moves.resume()
         directories.reserve.keep_ballast()
         await spread(directories.shortened.forget_steps(directories.states.tolerating), clock)

@@ -116,7 +116,9 @@ class LastCleanings(Part):
 
         Returns False if the end of a topic's compaction has yet to reach a log: settings apply in steps.
         """
-        base, was_compacted, self._compacted = self._base, self._compacted, set()
+        base = self._base
+        was_compacted = self._compacted
+        self._compacted = set()
         behind: Counter[str] = Counter()
         is_configured = True
         async for replica in in_turns(base.replicas, base.clock):
@@ -174,7 +176,8 @@ class LastCleanings(Part):
             return False
 
     async def _answer(self, _link: object, cleaned: Any) -> CallResult:
-        base, has_caught_up = self._base, True
+        base = self._base
+        has_caught_up = True
         async for topic_id, index, offset, epoch in in_turns(cleaned, base.clock):
             replica = base.replicas.by_key((topic_id, index))
             if replica is None or replica.log.config.compacts or replica.high_watermark < offset:

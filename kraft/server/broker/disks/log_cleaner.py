@@ -192,7 +192,9 @@ class LogCleaner(Part):
 
     async def _due_logs(self) -> dict[LocalReplica, float]:
         """The logs that need a cleaning, with their dirty ratios."""
-        now_ms, now, backoff = self._clock.wall_ms(), self._clock.monotonic(), self._settings().backoff
+        now_ms = self._clock.wall_ms()
+        now = self._clock.monotonic()
+        backoff = self._settings().backoff
         self._uncleanable = {
             key: start for key, start in self._uncleanable.items() if self._may_be_damaged(key, start)
         }
@@ -202,7 +204,8 @@ class LogCleaner(Part):
             if now < ended + max(took, backoff)
         }
         due: dict[LocalReplica, float] = {}
-        backlog_bytes, dirtiest_ratio = 0, 0.0
+        backlog_bytes = 0
+        dirtiest_ratio = 0.0
         for number, partition in enumerate(self._replicas, 1):
             if number % CLEANER_LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
@@ -224,7 +227,9 @@ class LogCleaner(Part):
             if cleanable.is_due(partition.log.config):
                 due[partition] = cleanable.ratio
                 backlog_bytes += cleanable.dirty
-        self.backlog_bytes, self.dirtiest_ratio, self.last_search = backlog_bytes, dirtiest_ratio, now
+        self.backlog_bytes = backlog_bytes
+        self.dirtiest_ratio = dirtiest_ratio
+        self.last_search = now
         return due
 
     def _cleanable(self, partition: LocalReplica, now_ms: int) -> CleanableRange | Load | None:
@@ -255,7 +260,9 @@ class LogCleaner(Part):
     async def _clean(self, partition: LocalReplica) -> bool:
         """Clean a log; return False if no progress was made. Raises StorageError."""
         log = partition.log
-        size, before, began = log.size, log.compaction.cleaned_to, self._clock.monotonic()
+        size = log.size
+        before = log.compaction.cleaned_to
+        began = self._clock.monotonic()
         try:
             # No power loss needs this sync: a cleaning ends at the recovery point, which it only raises.
             await self._sync((partition,))
@@ -274,7 +281,8 @@ class LogCleaner(Part):
         if not log.config.compacts:  # the log has repeated a missed cleaning
             self._replicas.report_fitness(partition, self._clock.monotonic())
         await save_cleaned_offsets(self._replicas, self._directories, self._clock)
-        seconds = self.last_seconds = round(self._clock.monotonic() - began, 3)
+        seconds = round(self._clock.monotonic() - began, 3)
+        self.last_seconds = seconds
         cleaned_to = log.compaction.cleaned_to
         self._events.info(
             "log.cleaned", **_name(partition), to=cleaned_to, before=size, after=log.size, seconds=seconds
@@ -285,7 +293,8 @@ class LogCleaner(Part):
 
     async def _compact(self, partition: LocalReplica) -> None:
         self._check_wanted(partition)
-        settings, relied_on = self._settings(), self._fixed_settings(partition)
+        settings = self._settings()
+        relied_on = self._fixed_settings(partition)
         end = cleanable_end(partition)
 
         def check() -> None:
@@ -324,7 +333,8 @@ class LogCleaner(Part):
 
     def _fixed_settings(self, partition: LocalReplica) -> tuple[int, ...]:
         """The settings that a cleaning reads only at its start."""
-        settings, config = self._settings(), partition.log.config
+        settings = self._settings()
+        config = partition.log.config
         of_topic = config.compacts, config.min_compaction_lag_ms, config.delete_retention_ms
         return settings.memory, settings.chunk, *of_topic
 

@@ -145,7 +145,8 @@ class LogDirectories:
 
     def _load(self) -> None:
         """Read the online directories."""
-        storage, paths = self._storage, self.states.online
+        storage = self._storage
+        paths = self.states.online
         self._found: dict[str, list[FoundLog]] = {}
         """The logs that were found at the start and are not open yet, by name; one for each directory."""
         self.deleted = DeletedLogs(storage, self._clock)
@@ -225,7 +226,8 @@ class LogDirectories:
     ) -> LogSteps[tuple[Log, int]]:
         """See `LogHost`. If a directory fails meanwhile, a new log is created in another directory."""
         yield from self._clear_clean_shutdown()
-        key, existed = (topic, index), self.has_log(topic, topic_id, index)
+        key = (topic, index)
+        existed = self.has_log(topic, topic_id, index)
         for _ in self.paths:
             if (topic_id.bytes, index) in self.offline_logs:
                 break
@@ -239,14 +241,16 @@ class LogDirectories:
 
     def has_log(self, topic: str, topic_id: UUID, index: int, *, is_counted_on: bool = True) -> bool:
         """See `LogHost`."""
-        found, key = self._found.get(f"{topic}-{index}", ()), (topic_id, index)
+        found = self._found.get(f"{topic}-{index}", ())
+        key = (topic_id, index)
         returns = is_counted_on and key in self._strays
         return any(topic_id in each.ids for each in found) or returns or key in self.built
 
     def _open_steps(
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
     ) -> LogSteps[tuple[Log, int]]:
-        name, index = "{}-{}".format(*key), key[1]
+        name = "{}-{}".format(*key)
+        index = key[1]
         yield from self.file_jobs.waiting_steps(key)
         yield from self._outdate_leftovers(key)
         if name not in self._found:
@@ -261,7 +265,9 @@ class LogDirectories:
         if resumed is None:
             self._forget_checkpoints(key)
             yield from self.checkpoints.correction_steps()
-            parent, known, clean = self.placement.choose(key), dict.fromkeys(CHECKPOINTS, 0), self._clean
+            parent = self.placement.choose(key)
+            known = dict.fromkeys(CHECKPOINTS, 0)
+            clean = self._clean
         else:
             parent, known, clean = resumed
             if not clean or not known[RECOVERY_POINTS]:
@@ -327,7 +333,8 @@ class LogDirectories:
             return None
         if known[RECOVERY_POINTS] not in (0, summary.end_offset):
             return None
-        directory, now_ms = f"{parent}/{name}", self.expiry.now_ms()
+        directory = f"{parent}/{name}"
+        now_ms = self.expiry.now_ms()
         if summary.end_offset and not self._has_checkpointed_start(directory):
             return None  # only the manifest knows the log start
         work = partial(
@@ -523,7 +530,8 @@ class LogDirectories:
             del self._found[name]
         self._recovery.advance(len(self._found))
         topic, _, index = name.rpartition("-")
-        key, stem = (topic, int(index)), stem_of(parent, name, ids.named or ids.written)
+        key = (topic, int(index))
+        stem = stem_of(parent, name, ids.named or ids.written)
         known = self.checkpoints.left_for(parent, key, are_current=self._closed_together)
         checkpoints = {each: {key: offset} for each, offset in known.items()}
         stray = self._strays.set_aside(f"{parent}/{name}", stem, key, checkpoints)

@@ -88,12 +88,15 @@ class LogEraser(Part):
         directories = self._base.directories
         if self._stored is None:
             read = partial(read_deadlines, directories.storage, directories.states.online)
-            self._deadlines = self._stored = await in_disk_thread(read)
+            self._deadlines = await in_disk_thread(read)
+            self._stored = self._deadlines
         now_ms = directories.expiry.now_ms()
         late_ms = now_ms - round((2 * self._interval + WORK_SECONDS) * 1000)
-        deadlines, overdue = {}, {}
+        deadlines = {}
+        overdue = {}
         async for replica in in_turns(self._base.replicas, self._base.clock):
-            key, log = replica.key, replica.log
+            key = replica.key
+            log = replica.log
             if pending := log.erasure.deadlines(self._deadlines.get(key, ()), now_ms):
                 deadlines[key] = pending
             if pending and pending[0].due_ms < late_ms:
@@ -104,13 +107,15 @@ class LogEraser(Part):
                 self._events.warning(
                     "log.erasure_overdue", topic=replica.topic, partition=replica.index, reason=overdue[key]
                 )
-        self._deadlines, self._overdue = deadlines, overdue
+        self._deadlines = deadlines
+        self._overdue = overdue
         self._obstacles = {key: reason for key, reason in self._obstacles.items() if key in deadlines}
         if deadlines:
             self._checked.set()
 
     async def _store_deadlines(self) -> None:
-        directories, deadlines = self._base.directories, self._deadlines
+        directories = self._base.directories
+        deadlines = self._deadlines
         if deadlines == self._stored or not allows(self._base.metadata.image, Level.RECORDED_DELETIONS):
             return
         for path in directories.states.online:
@@ -145,7 +150,8 @@ class LogEraser(Part):
             self._obstacles[replica.key] = _NO_ROOM
 
     async def _erase(self, replica: LocalReplica) -> None:
-        log, start = replica.log, replica.log.start_offset
+        log = replica.log
+        start = replica.log.start_offset
         await self._take_steps(replica, log.erasure.prepare(start))
         if not log.erasure.needs_rewrite(start):
             return

@@ -114,7 +114,8 @@ class LogMoves:
     def resume(self) -> None:
         """Take up the moves of the previous process. Call it once the logs are open. Raises StorageError."""
         for key, future in self._directories.futures.take_found():
-            replica, target = self._replicas.by_key(key), parent_of(future)
+            replica = self._replicas.by_key(key)
+            target = parent_of(future)
             with self._states.tolerating(), contextlib.suppress(StorageFullError):
                 if replica is None or key in self._moves or parent_of(replica.log.directory) == target:
                     self._directories.futures.discard(future)
@@ -147,7 +148,8 @@ class LogMoves:
 
     async def _advance(self, move: _Move) -> None:
         """Copy one round, and end the move if little is left. A move that must wait lets the others pass."""
-        replica, copy = move.replica, move.copy
+        replica = move.replica
+        copy = move.copy
         self._check(move)
         if self._may_count_in(replica, move.target):
             replica.log.is_moving = True
@@ -179,8 +181,11 @@ class LogMoves:
 
     async def _end(self, move: _Move) -> bool:
         """Swap the logs. False if the log has changed too much meanwhile."""
-        futures, replica, copy = self._directories.futures, move.replica, move.copy
-        source, history = parent_of(replica.log.directory), copy.history
+        futures = self._directories.futures
+        replica = move.replica
+        copy = move.copy
+        source = parent_of(replica.log.directory)
+        history = copy.history
         if futures.has_other_log(replica, move.target):
             raise _GivenUpError("the target has another log of this partition")
 

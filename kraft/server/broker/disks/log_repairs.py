@@ -69,11 +69,11 @@ class LogRepairs:
 
         Raises RepairAborted, KafkaError, StorageError, FileNotFoundError.
         """
-        log, was_barred, has_progressed = partition.log, partition.log.is_barred, False
-        image, wanted = (
-            self._metadata.image.topics.partition(partition.topic, partition.index),
-            log.integrity.ranges,
-        )
+        log = partition.log
+        was_barred = partition.log.is_barred
+        has_progressed = False
+        image = self._metadata.image.topics.partition(partition.topic, partition.index)
+        wanted = log.integrity.ranges
         self._has_open_question = image is None or len(self.sources(partition)) < len(image.replicas) - 1
         for base_offset in log.integrity.damaged:
             steps = log.repair_segment(base_offset, CHUNK, given_up)
@@ -81,7 +81,8 @@ class LogRepairs:
         if log.view.is_compacted:
             for source, peer in self.sources(partition).items():
                 if log.integrity.ranges and not has_progressed:
-                    steps, first = log.replace_compacted(CHUNK), min(log.integrity.damaged)
+                    steps = log.replace_compacted(CHUNK)
+                    first = min(log.integrity.damaged)
                     has_progressed = await self._run(partition, steps, {source: peer}, first)
         self.refused[partition.key] = [] if has_progressed or self._has_open_question else wanted
         if not has_progressed:
@@ -137,7 +138,8 @@ class LogRepairs:
                         return source
                 reason = "it has no batch that fits"
             except (KafkaError, PeerError) as error:
-                reason, code = str(error), error.code if isinstance(error, KafkaError) else None
+                reason = str(error)
+                code = error.code if isinstance(error, KafkaError) else None
                 self._has_open_question |= code not in _LACKS_BATCH
                 if code not in _DAMAGED:
                     del sources[source]
@@ -150,10 +152,12 @@ class LogRepairs:
         A replica that does not answer may have lost the election to this log's claim, with committed records
         that only it has intact. So the log waits, unless the topic allows unclean elections.
         """
-        log, image = partition.log, self._replicas.barred_winners.get(partition)
+        log = partition.log
+        image = self._replicas.barred_winners.get(partition)
         if image is None or (offset := log.torn_at) is None:
             return False
-        sources, deleted_to = self.sources(partition), 0
+        sources = self.sources(partition)
+        deleted_to = 0
         may_wait = not partition.settings.elects_uncleanly
         if may_wait and len(sources) < len(image.replicas) - 1:
             return False

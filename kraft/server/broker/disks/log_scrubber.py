@@ -190,7 +190,8 @@ class LogScrubber(Part):
             self._next_full_scrub = self._clock.monotonic() + self._settings.interval
             await self._begin_full_scrub()
         damaged: list[LocalReplica] = []
-        self._surveyed, waiting = 0, len(self._routine)
+        self._surveyed = 0
+        waiting = len(self._routine)
         for number, key in enumerate(tuple(self._watched), 1):
             del self._watched[key]  # before the look, so that no call from another thread is lost
             if (partition := self._replicas.by_key(key)) is not None:
@@ -334,7 +335,8 @@ class LogScrubber(Part):
             self._on_repaired(partition)
 
     def _back_off(self, partition: LocalReplica) -> None:
-        count = self._refusals[partition.key] = min(self._refusals.get(partition.key, 0) + 1, 16)
+        count = min(self._refusals.get(partition.key, 0) + 1, 16)
+        self._refusals[partition.key] = count
         backoff = min(RETRY_AFTER * 2 ** (count - 1), MAX_RETRY_AFTER)
         self._retry_at[partition.key] = self._clock.monotonic() + backoff
 

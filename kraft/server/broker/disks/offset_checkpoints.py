@@ -178,7 +178,8 @@ class OffsetCheckpoints:
 
     def _entry(self, path: str, name: str, partition: LocalReplica, offset: int | None) -> OffsetEntry:
         """A log keeps its entry while a crash may undo its truncation, and in the target of its move."""
-        key, log = (partition.topic, partition.index), partition.log
+        key = (partition.topic, partition.index)
+        log = partition.log
         may_be_undone = log.changes.busy(ChangeKind.BARRIER) is not None
         is_kept = may_be_undone or (log.is_moving and parent_of(log.directory) != path)
         return key, self._written[path, name].get(key) if is_kept else offset
@@ -186,14 +187,18 @@ class OffsetCheckpoints:
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
         """Replace a file. A log that is opened or truncated meanwhile may defer this to the next call."""
         yield from self._correct(path)
-        file, old, changes = (path, name), self._written[path, name], self._log_changes
+        file = (path, name)
+        old = self._written[path, name]
+        changes = self._log_changes
         offsets: dict[PartitionName, int] = {}
-        highest, differs = dict(old), file in self._replacing
+        highest = dict(old)
+        differs = file in self._replacing
         for count, (key, offset) in enumerate(entries, 1):
             if offset is not None:
                 offsets[key] = offset
                 if offset != (before := old.get(key)):
-                    highest[key], differs = max(offset, before or 0), True
+                    highest[key] = max(offset, before or 0)
+                    differs = True
             if count % OFFSETS_PER_STEP == 0:
                 yield None
         if not differs and len(offsets) == len(old):

@@ -45,7 +45,8 @@ class Placement:
 
         Full directories come after those with room, and cordoned directories last.
         """
-        preferred, cordoned = self._preferred.pop(key, None), self._states.cordoned
+        preferred = self._preferred.pop(key, None)
+        cordoned = self._states.cordoned
         volumes = self._reserve.volumes
         parent = min(
             self._states.online,

@@ -23,7 +23,8 @@ class RecoveryReport:
     def begin(self) -> None:
         """Note that the broker begins to open its logs."""
         if self._logs and self._began is None:
-            self._began = self._logged_at = self._now()
+            self._began = self._now()
+            self._logged_at = self._began
             reason = "the broker stopped uncleanly, so it verifies the records that were not synced"
             self._events.info("logs.recovering", logs=self._logs, reason=reason)
 

@@ -73,8 +73,10 @@ class Volume:
     def take(self, total: int, free: int, setting: int, now: float) -> None:
         """Take a measurement. Writes resume at a quarter above the reserve, so that they do not stutter."""
         if self.has_run_out:
-            self.has_run_out, self._full_until = False, now + RAN_OUT_FOR
-        self.total, self.free = total, free
+            self.has_run_out = False
+            self._full_until = now + RAN_OUT_FOR
+        self.total = total
+        self.free = free
         self.reserve = automatic_reserve(max(total, 0)) if setting == AUTOMATIC else setting
         needed = self.reserve + self.reserve // 4 if self.is_full else self.reserve
         self.is_full = now < self._full_until or 0 <= free < max(needed, BLOCK)
@@ -137,7 +139,8 @@ class DiskReserve:
         root = max(filter(path.startswith, roots), key=len, default=None)
         if root is None:
             return False
-        volume, kind = roots[root], kind_of(path.removeprefix(root).replace(os.sep, "/"), size)
+        volume = roots[root]
+        kind = kind_of(path.removeprefix(root).replace(os.sep, "/"), size)
         # A copy may be larger than the free space of a disk that has room for records.
         if kind is not Write.COPY and not volume.has_run_out:
             volume.has_run_out = True
@@ -158,7 +161,8 @@ class DiskReserve:
                 group.create_task(self._watch(volume, on_change))
 
     async def _watch(self, volume: Volume, on_change: Callable[[], None]) -> None:
-        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        woken = asyncio.Event()
         volume.watcher = loop, woken
         if self._take(volume, *self._measure(volume, None)):  # a new directory was missing at first
             on_change()
@@ -194,7 +198,8 @@ class DiskReserve:
 
     def _take(self, volume: Volume, total: int, free: int) -> bool:
         """Take a measurement, and return whether the volume's state has changed."""
-        before = was_full, was_exhausted, _ = volume.is_full, volume.is_exhausted, volume.is_tight
+        before = volume.is_full, volume.is_exhausted, volume.is_tight
+        was_full, was_exhausted, _ = before
         volume.take(total, free, self._setting, self._clock.monotonic())
         if before == (volume.is_full, volume.is_exhausted, volume.is_tight):
             return False

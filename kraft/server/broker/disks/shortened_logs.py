@@ -54,7 +54,8 @@ class ShortenedLogs:
 
     def take(self) -> tuple[ShortenedLog, ...]:
         """The shortened logs that were opened since the last call."""
-        shortened, self._untaken = self._untaken, []
+        shortened = self._untaken
+        self._untaken = []
         return tuple(shortened)
 
     def forget_steps(

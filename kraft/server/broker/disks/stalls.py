@@ -117,13 +117,15 @@ class StallDetector(Part):
 
     def tick(self, now: float) -> None:
         """Check for operations that hang."""
-        gap, computed = now - self._checked_at, self._processor_time()
+        gap = now - self._checked_at
+        computed = self._processor_time()
         passed = min(gap, MAX_GAP)
         # The writes of followers and coordinators are not `measured`. A paused process looks the same.
         waited = gap - (computed - self._computed)
         if SLOW_BETWEEN_CHECKS < waited < inf and self._has_started():
             self._count_as_slow(waited, now)
-        self._checked_at, self._computed = now, computed
+        self._checked_at = now
+        self._computed = computed
         self._of_jobs = {job: self._of_jobs.get(job) or DiskWork() for job in self._jobs()}
         for job, work in self._of_jobs.items():
             work.reached(job.progress())

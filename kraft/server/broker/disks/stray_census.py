@@ -65,7 +65,8 @@ class StrayCensus:
 
     def within(self, path: str) -> list[StrayLog]:
         """The stray logs of a log directory; none if the directory is unreadable. Call it in a thread."""
-        known, found = self._known.get(path, {}), {}
+        known = self._known.get(path, {})
+        found = {}
         with contextlib.suppress(StorageError):
             for name in self._storage.list(path):
                 if name.endswith(STRAY) and (stray := known.get(name) or self._read(path, name)):
@@ -74,7 +75,8 @@ class StrayCensus:
         return list(found.values())
 
     def _read(self, path: str, name: str) -> StrayLog | None:
-        parts, directory = _NAME.fullmatch(name), f"{path}/{name}"
+        parts = _NAME.fullmatch(name)
+        directory = f"{path}/{name}"
         if parts is None:
             return None
         try:

@@ -92,10 +92,12 @@ class StrayErasure:
         return CallResult(await self._ask(self._base.identity.node_id, decode_as(value, _Question)))
 
     def _is_erased(self, question: _Question) -> bool | Load:
-        leader, content = self._base.replicas.by_key(question[:2]), question.content
+        leader = self._base.replicas.by_key(question[:2])
+        content = question.content
         if leader is None:
             return False
-        log, last = leader.log, ComparedBatch(*question[:3], content.epoch, content.last_offset)
+        log = leader.log
+        last = ComparedBatch(*question[:3], content.epoch, content.last_offset)
         compacted_to = log.compaction.compacted_to
         if max(log.start_offset, compacted_to) <= content.start or last.offset >= leader.high_watermark:
             return False

@@ -91,7 +91,8 @@ class StrayLogs:
         return stray
 
     def _move(self, directory: str, stem: str, suffix: str) -> str:
-        stray, number = f"{stem}{suffix}", 0
+        stray = f"{stem}{suffix}"
+        number = 0
         # A directory without a topic id is left from an interrupted move, which continues now.
         while has_topic_id(self._storage, stray):
             number += 1

@@ -56,7 +56,8 @@ class TruncatedRecords:
     def _keeping(self, replica: LocalReplica, offset: int) -> Change:
         log = replica.log
         offsets = range(max(offset, log.local_start_offset), log.end_offset)
-        rest, topic_id = _intact_records(log, offsets.start), UUID(bytes=replica.key[0])
+        rest = _intact_records(log, offsets.start)
+        topic_id = UUID(bytes=replica.key[0])
         yield from self._keep(log.directory, topic_id, offsets, rest, is_ordered=_is_ordered(replica))
 
     def keep_recovered(self, directory: str, topic_id: UUID, offsets: range, rest: Iterator[Batch]) -> None:
@@ -67,7 +68,8 @@ class TruncatedRecords:
     def _keep(
         self, log: str, topic_id: UUID, offsets: range, rest: _Records, *, is_ordered: bool = False
     ) -> Iterator[Syncable]:
-        kept_to, directory = offsets.start, ""
+        kept_to = offsets.start
+        directory = ""
         sizes = [each.size for each in self._census.within(parent_of(log)) if each.is_truncated_copy]
         if len(sizes) < MAX_COPIES:
             room = min(MAX_BYTES_PER_COPY, MAX_BYTES - sum(sizes), self._spare_bytes(log))
@@ -93,7 +95,8 @@ class TruncatedRecords:
         self, log: str, topic_id: UUID, offset: int, rest: _Records, room: int, is_ordered: bool
     ) -> Generator[Syncable, None, tuple[str, int]]:
         """Returns the copy's directory and end offset. A start removes an unfinished copy."""
-        storage, parent = self._storage, parent_of(log)
+        storage = self._storage
+        parent = parent_of(log)
         stem = stem_of(parent, log.rpartition("/")[2], topic_id)
         names = (f"{stem}{f'.{number}' if number else ''}{TRUNCATED}{STRAY}" for number in count())
         directory = next(name for name in names if not storage.exists(name))
@@ -119,7 +122,8 @@ class TruncatedRecords:
                 if len(batches) > room - size:
                     break
                 file.write_at(size, batches)
-                size, offset = size + len(batches), end
+                size = size + len(batches)
+                offset = end
         return offset
 
 

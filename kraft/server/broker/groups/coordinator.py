@@ -71,7 +71,8 @@ class GroupCoordinator(Part):
         del epoch
         self._deleted_meanwhile.pop(index, None)
         room = partial(self.runtime.room, index)
-        timing, share_settings = self._lookups.timing, self._lookups.share_settings
+        timing = self._lookups.timing
+        share_settings = self._lookups.share_settings
         return GroupShard(self.config, self._new_id, self.topics, room, timing, self._held, share_settings)
 
     def _held(self) -> int:

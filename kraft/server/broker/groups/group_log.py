@@ -52,7 +52,8 @@ class GroupLog:
         now = self._clock.monotonic()
         if now >= self._period_ends:
             self._summarise()
-            self._period_ends, self._total = now + PERIOD, 0
+            self._period_ends = now + PERIOD
+            self._total = 0
             self._written.clear()
         for each in events:
             kind = each.group_id, type(each.reason if isinstance(each, MemberEvent) else each)

@@ -56,7 +56,8 @@ def group_coordinator(
         topic = metadata.image.topics.by_name.get(CONSUMER_OFFSETS)
         return 0 if topic is None else len(topic.partitions)
 
-    timings, share_settings = GroupTimings(configuration), KnownShareSettings(configuration.group_layers)
+    timings = GroupTimings(configuration)
+    share_settings = KnownShareSettings(configuration.group_layers)
     context = RuntimeContext(
         clock,
         lambda: led_partitions(replicas, CONSUMER_OFFSETS),
@@ -134,7 +135,8 @@ class GroupTimings:
     def of(self, image: MetadataImage, group_id: str) -> Timing:
         """The group's times. A heartbeat interval that would let every session expire is shortened."""
         if image.configs.version is not self._version:
-            self._version, self._known = image.configs.version, {}
+            self._version = image.configs.version
+            self._known = {}
         key = group_id if image.configs.group(group_id) else None
         if key not in self._known:
             heartbeat, session, assignment = (
@@ -145,7 +147,8 @@ class GroupTimings:
 
     def _number(self, image: MetadataImage, group_id: str, node_key: str) -> int:
         """A group's value. A dynamic value may predate the broker's limits, and is held within them."""
-        configuration, name = self._configuration, node_key.removeprefix("group.")
+        configuration = self._configuration
+        name = node_key.removeprefix("group.")
         value = configuration.group_number(image, group_id, name)
         if name not in image.configs.group(group_id) and value == configuration.number(node_key):
             return value

@@ -24,7 +24,8 @@ def are_same(names: Iterable[str], before: TopicsImage, now: TopicsImage) -> boo
     if before is now:
         return True
     for name in set(names):
-        was, present = before.get(name), now.get(name)
+        was = before.get(name)
+        present = now.get(name)
         if was is None or present is None or was.topic_id != present.topic_id:
             return False
     return True

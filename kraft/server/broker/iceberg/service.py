@@ -44,7 +44,8 @@ class IcebergService:
         self._checksums: ChecksumCache = {}
         self._bucket = bucket
         self._events = Events("broker")
-        calls = self._calls = Calls(base)
+        calls = Calls(base)
+        self._calls = calls
         calls.serve(PROBLEMS, self._own_problems)
         calls.serve(FLUSH, self._flush_here)
         self.parts: tuple[Part, ...] = (self.tables, calls, Lifecycle(self.tables, bucket, calls))
@@ -63,7 +64,9 @@ class IcebergService:
         ]
 
     def _status(self, table: TopicTable, of_writer: dict[str, str] | None) -> TableStatus:
-        name, record, settings = table.topic.name, table.record, self.tables.settings(table.topic)
+        name = table.topic.name
+        record = table.record
+        settings = self.tables.settings(table.topic)
         problem = self._problem(table, of_writer)
         if record is None:
             return TableStatus(name, table.is_enabled, table.writer_id, settings.has_upserts, problem=problem)

@@ -52,7 +52,8 @@ class Tables(Part):
         """See `Part`."""
         if image.configs is not self.image.configs:
             self._enabled_names = {topic.name for topic in topics_wanting_tables(image)}
-        self.image, records = image, image.live_iceberg_tables()
+        self.image = image
+        records = image.live_iceberg_tables()
         topics = (*map(image.topics.get, self._enabled_names), *map(image.topics.by_id.get, records))
         self.by_id = {
             topic.topic_id.bytes: TopicTable(
@@ -108,7 +109,8 @@ class _TableHold(Hold[LocalReplica]):
     def deletable_end(self, replica: LocalReplica) -> int:
         """See `Hold`."""
         topic_id, partition = replica.key
-        table, directories = self._tables.by_id.get(topic_id), self._directories
+        table = self._tables.by_id.get(topic_id)
+        directories = self._directories
         if (
             table is None
             or not table.is_enabled

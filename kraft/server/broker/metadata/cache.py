@@ -18,7 +18,8 @@ class MetadataCache:
     def publish(self, image: MetadataImage) -> None:
         """Publish `image` to clients."""
         self.image = image
-        changed, self._changed = self._changed, asyncio.Event()
+        changed = self._changed
+        self._changed = asyncio.Event()
         changed.set()
 
     async def changed(self) -> None:

@@ -98,7 +98,8 @@ class MetadataFeed(Part):
         """
         self._leader_id = leader_id
         if self._followed is not None and self._followed[0] != leader_id:
-            (_, end), self._followed = self._followed, None
+            (_, end) = self._followed
+            self._followed = None
             end.reschedule(asyncio.get_running_loop().time())
 
     async def _follow(self, peer: Peer) -> None:
@@ -125,7 +126,8 @@ class MetadataFeed(Part):
 
     def _is_of_another_cluster(self, value: Any) -> bool:
         """Whether the item names another metadata log. Releases before 0.21.0 name none."""
-        origin, own = value.get("origin") if isinstance(value, dict) else None, self._metadata_id()
+        origin = value.get("origin") if isinstance(value, dict) else None
+        own = self._metadata_id()
         return origin is not None and own is not None and origin != str(own)
 
     def _is_of_own_generation(self, peer: Peer, value: Any) -> bool:
@@ -181,7 +183,8 @@ class MetadataFeed(Part):
             case {"snapshot": bytes(piece), "next_offset": int(next_offset), "more": bool(more)}:
                 self._pieces.append(piece)
                 if not more:
-                    snapshot, self._pieces = b"".join(self._pieces), []
+                    snapshot = b"".join(self._pieces)
+                    self._pieces = []
                     publish = await asyncio.to_thread(self._loader.load_snapshot, snapshot, next_offset)
                     publish()
                     self._publish_if_caught_up()

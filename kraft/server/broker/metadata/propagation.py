@@ -37,7 +37,8 @@ class Propagation(Part):
 
     async def wait(self, longest: float = math.inf) -> None:
         """Wait until the linked brokers have this broker's metadata. A large cluster has too many to ask."""
-        image, timeout = self._base.metadata.image, min(self._timeout, longest)
+        image = self._base.metadata.image
+        timeout = min(self._timeout, longest)
         if timeout > 0 and not is_large(image):
             serving = (each.broker_id for each in image.brokers.values() if not each.fenced)
             await asyncio.gather(*(self._ask(each, image.offset, timeout) for each in serving))

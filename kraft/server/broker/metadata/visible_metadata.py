@@ -17,9 +17,11 @@ def without_unopened(
     `published` is the published image. The result has the offset of `complete`, the last image that was
     published whole. Code that treats a missing topic as deleted therefore waits for a newer image.
     """
-    hidden, shortened = [], []
+    hidden = []
+    shortened = []
     for name in unopened:
-        topic, known = image.topics.by_name[name], published.topics.get(name)
+        topic = image.topics.by_name[name]
+        known = published.topics.get(name)
         if known is not None and known.topic_id == topic.topic_id:
             shortened.append(replace(topic, partitions=topic.partitions[: len(known.partitions)]))
         else:

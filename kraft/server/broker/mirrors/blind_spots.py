@@ -24,8 +24,10 @@ _NAMED: Final = 5
 
 async def find_blind_spots(source: SourceCluster, settings: MirrorSettings) -> tuple[str, ...]:
     """A clause for the topics, and one for the groups, if some may be hidden. Raises SourceError."""
-    topics, groups = _probes(settings.topics), _probes(settings.groups)
-    hidden_topics, hidden_groups = [], []
+    topics = _probes(settings.topics)
+    groups = _probes(settings.groups)
+    hidden_topics = []
+    hidden_groups = []
     if topics:
         found = (await source.call(ApiKey.METADATA, MetadataRequest(tuple(topics)))).topics
         denied = {topic.name for topic in found if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED}

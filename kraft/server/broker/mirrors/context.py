@@ -58,10 +58,12 @@ class MirrorContext(msgspec.Struct, frozen=True):
     @property
     def credentials(self) -> OwnCredentials:
         value = self.base.configuration.value
-        iam_sources, kerberos_sources = value("mirror.aws.iam.sources"), value("mirror.kerberos.sources")
+        iam_sources = value("mirror.aws.iam.sources")
+        kerberos_sources = value("mirror.kerberos.sources")
         assert isinstance(iam_sources, tuple)
         assert isinstance(kerberos_sources, tuple)
-        keytab, principal = value("mirror.kerberos.keytab"), value("mirror.kerberos.principal")
+        keytab = value("mirror.kerberos.keytab")
+        principal = value("mirror.kerberos.principal")
         return OwnCredentials(iam_sources, kerberos_sources, str(keytab or ""), str(principal or ""))
 
     async def command(self, command: MirrorCommand) -> MirrorReply:
@@ -97,7 +99,8 @@ class MirrorContext(msgspec.Struct, frozen=True):
 
     def led(self, topic: TopicImage) -> Iterator[LocalReplica]:
         """The topic's replicas that lead on this broker."""
-        replicas, topic_id = self.base.replicas, topic.topic_id.bytes
+        replicas = self.base.replicas
+        topic_id = topic.topic_id.bytes
         for index, partition in enumerate(topic.partitions):
             replica = (
                 replicas.up_to_date((topic_id, index)) if partition.leader == replicas.local_id else None

@@ -47,7 +47,8 @@ class Copies:
 
     def update(self, mirror: MirrorRecord) -> None:
         """Follow the published metadata."""
-        self._is_running, self.copied.rate = mirror.is_running, mirror.settings.throttle
+        self._is_running = mirror.is_running
+        self.copied.rate = mirror.settings.throttle
         self.by_replica = {replica: copy for replica, copy in self.by_replica.items() if copy.is_current}
         for copy in tuple(self._routes):
             if not (self._is_running and copy.is_current):
@@ -126,7 +127,8 @@ class Copies:
                     self._lose(copy, error)
 
     def _leader(self, copy: PartitionCopy, topic_code: int) -> Leader:
-        name, client = copy.replica.topic, self._source.client
+        name = copy.replica.topic
+        client = self._source.client
         if topic_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise SourceError(ProblemKind.DELETED, "the source has deleted the topic")
         check(topic_code, "the topic")

@@ -143,11 +143,13 @@ class GroupSurvey:
             if candidate.name in mirrored and not candidate.error_code:
                 topic, state = mirrored[candidate.name]
                 if not is_recreated(state.source_topic_id, candidate.topic_id):
-                    self._topics[topic.name], self._since_ms[topic.name] = topic, state.since_ms
+                    self._topics[topic.name] = topic
+                    self._since_ms[topic.name] = state.since_ms
 
     async def _find_copied_groups(self) -> dict[str, ListedGroup]:
         """The groups here that the source must have too. Memory alone would miss them after a restart."""
-        runtime, found = self._context.groups.runtime, {}
+        runtime = self._context.groups.runtime
+        found = {}
         for index in runtime.indices():
             shard = runtime.shard(index)
             if shard is None:
@@ -229,7 +231,8 @@ class GroupSurvey:
 
         One answer is not enough: a deposed coordinator may not know a young group.
         """
-        group_id, copied = group.group_id, self._copied.get(group.group_id, set())
+        group_id = group.group_id
+        copied = self._copied.get(group.group_id, set())
         if is_queue(group):  # Kafka shows -1 for a partition whose share coordinator is away
             topics = {offset.topic for offset in offsets}
             missing = {key for key in copied if key[0] not in topics}
@@ -251,7 +254,8 @@ class GroupSurvey:
     async def _copy(
         self, group: ListedGroup, offsets: list[NewOffset], ranges: dict[tuple[str, int], OffsetRange]
     ) -> None:
-        group_id, tasks = group.group_id, self._tasks[group.group_id]
+        group_id = group.group_id
+        tasks = self._tasks[group.group_id]
         ready = {
             (offset.topic, offset.partition): offset
             for offset in offsets
@@ -314,9 +318,11 @@ class GroupSurvey:
 
         def read_own(shard: GroupShard, *_: float) -> dict[SourcePartition, Positions]:
             """The deleted records below the log start make no difference."""
-            stored, own = shard.offsets.by_topic(group_id), {}
+            stored = shard.offsets.by_topic(group_id)
+            own = {}
             for key, offset in offsets.items():
-                committed, log_start = stored.get(offset.topic, {}).get(offset.partition), ranges[key][0]
+                committed = stored.get(offset.topic, {}).get(offset.partition)
+                log_start = ranges[key][0]
                 if committed is not None:
                     own[key] = Positions(max(committed.offset, log_start), max(offset.offset, log_start))
                 elif offset.offset > log_start:

@@ -156,7 +156,8 @@ class LateSurvey:
         """The key of each promoted topic's way back."""
         keys = {}
         for name, stop_offsets in self._stop_offsets.items():
-            here, there = self._context.image.topics.get(name), self._source.client.topics.get(name)
+            here = self._context.image.topics.get(name)
+            there = self._source.client.topics.get(name)
             if stop_offsets and here is not None and there is not None:
                 keys[name] = journal_key((name, here.topic_id.bytes), (name, there.topic_id), stop_offsets)
         return keys

@@ -117,7 +117,8 @@ class Mirror:
     async def _sync(self, *, is_final: bool) -> None:
         """Copy all but the records. Rounds never overlap, so an old round cannot undo a newer round."""
         async with self._syncing:
-            context, record = self._context, self._record
+            context = self._context
+            record = self._record
             topics = TopicSurvey(context, self.source, record)
             access = AccessSync(context, self.source, record)
             groups = GroupSurvey(context, self.source, record, self._known_groups, is_final=is_final)
@@ -248,7 +249,8 @@ class Mirror:
 
     async def compare(self, asked: ComparedRange) -> RangeComparison:
         """See COMPARE_MIRROR."""
-        key, max_bytes = (asked.topic, asked.partition), max(1, min(asked.max_bytes, FETCH_BYTES))
+        key = (asked.topic, asked.partition)
+        max_bytes = max(1, min(asked.max_bytes, FETCH_BYTES))
         await self.source.metadata([asked.topic])
         starts, ends = await asyncio.gather(
             *(self.source.offsets([key], timestamp) for timestamp in (EARLIEST, LATEST))

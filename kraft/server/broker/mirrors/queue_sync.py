@@ -103,7 +103,8 @@ def _valid_tasks(context: MirrorContext, queue: StoredQueue, key: SourcePartitio
 
     Other records may have taken the offsets of such tasks, so they give way to the source's.
     """
-    stored, topic = queue.partitions.get(key), context.image.topics.get(key[0])
+    stored = queue.partitions.get(key)
+    topic = context.image.topics.get(key[0])
     if stored is None or topic is None:
         return None
     is_outdated = topic.is_read_only and topic.mirrored and stored.log_epoch < topic.mirrored.cut_epoch

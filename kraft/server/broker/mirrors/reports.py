@@ -107,9 +107,11 @@ class Reports:
     def _stop(self) -> Steps[list[PartitionReport]]:
         """Append the missing markers. Returns a report for each partition whose markers are committed."""
         base = self._context.base
-        reports, problems = [], []
+        reports = []
+        problems = []
         resets_producers = counts_producers_from_zero(self._context.image) and not self._has_level_12
-        earlier, self._queued = self._queued, {}
+        earlier = self._queued
+        self._queued = {}
         for replica in self._stopping:
             state = replica.settings.mirrored
             if state is None or state.stopped_ms is None or not isinstance(replica.role, LeaderRole):
@@ -139,7 +141,8 @@ class Reports:
         return reports
 
     def _stop_report(self, replica: LocalReplica, stop_offset: int) -> PartitionReport:
-        log, stores_end = replica.log, allows(self._context.image, Level.DAMAGED_RANGES)
+        log = replica.log
+        stores_end = allows(self._context.image, Level.DAMAGED_RANGES)
         return replace(
             _report(replica),
             stop_offset=stop_offset,

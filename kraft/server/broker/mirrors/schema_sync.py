@@ -92,7 +92,8 @@ class SchemaSync:
         log = await find_registry_log(self._source, record.settings.schemas_topic)
         if log is None or log.topic != SCHEMAS:
             return ()
-        theirs, turns = SourceRegistry(self._context.base, self._source, log), self._context.base.turns
+        theirs = SourceRegistry(self._context.base, self._source, log)
+        turns = self._context.base.turns
         await theirs.catch_up()
         only_there = await turns.finish(entries_of_source(theirs.snapshot))
         only_there -= await turns.finish(entries_here(shard))
@@ -116,13 +117,15 @@ class SchemaSync:
         """Work until cancelled."""
         while True:
             self._due.clear()
-            finished, self._next_round = self._next_round, asyncio.Event()
+            finished = self._next_round
+            self._next_round = asyncio.Event()
             settings = self._settings()
             try:
                 with self._source.contained():
                     await self._round(settings)
             except SourceError as error:
-                self.versions, self.problems = None, [error.problem]
+                self.versions = None
+                self.problems = [error.problem]
             finished.set()
             pause = None if settings is None else PAUSE
             if settings is not None and self.problems:
@@ -136,8 +139,11 @@ class SchemaSync:
             if settings is not None:
                 await self._context.internal_topics.ensure(SCHEMAS)
             if settings is None or self._context.registry.runtime.shard(0) is None:
-                self.versions, self.problems, self._theirs = None, [], None
-                self._flaws, self._doubt = {}, ""
+                self.versions = None
+                self.problems = []
+                self._theirs = None
+                self._flaws = {}
+                self._doubt = ""
             else:
                 await self._follow(await self._read(settings))
         except SourceError:
@@ -149,8 +155,10 @@ class SchemaSync:
     async def _read(self, settings: MirrorSettings) -> SourceRegistry:
         log = await find_registry_log(self._source, settings.schemas_topic)
         if self._theirs is None or self._theirs.log != log or self._theirs.may_lack_tombstones:
-            self._theirs, self._equal_at = SourceRegistry(self._context.base, self._source, log), None
-            self._flaws, self._has_parsed_all = {}, False
+            self._theirs = SourceRegistry(self._context.base, self._source, log)
+            self._equal_at = None
+            self._flaws = {}
+            self._has_parsed_all = False
         await self._theirs.catch_up()
         if self._theirs.reads == 1:
             # During a long first read, compaction may have replaced a record by one beyond the read's end.
@@ -169,7 +177,8 @@ class SchemaSync:
         self.versions = None if reasons else len(theirs.snapshot.versions)
 
     async def _adopt(self, adoption: Adoption, theirs: SourceRegistry, reasons: list[str]) -> None:
-        snapshot, turns = theirs.snapshot, self._context.base.turns
+        snapshot = theirs.snapshot
+        turns = self._context.base.turns
         wanted = await turns.finish(entries_of_source(snapshot))
         hidden = await self._hidden_deletions(adoption, theirs, wanted)
         removed = []

@@ -40,7 +40,8 @@ from replication.mirrors.partition_copy import FETCH_BYTES
 READ_ATTEMPTS: Final = 10
 """A tiered source responds without records when its bucket takes longer than half a second."""
 REQUEST_TIMEOUT: Final = 10.0
-EARLIEST, LATEST = -2, -1
+EARLIEST = -2
+LATEST = -1
 SMALLEST_FETCH: Final = 4096
 LARGEST_FETCH: Final = 2 * FETCH_BYTES
 _LONGEST_DETAIL: Final = 400

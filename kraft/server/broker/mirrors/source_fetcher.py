@@ -94,7 +94,8 @@ class SourceFetcher:
         self._purpose = source.client.new_purpose("records")
         self._asked: dict[_Ref, _Asked] = {}
         """The partitions of the source's session."""
-        self._session_id = self._session_epoch = 0
+        self._session_id = 0
+        self._session_epoch = 0
         self._has_new_copies = False
 
     def add(self, copy: PartitionCopy, leader_epoch: int) -> None:
@@ -140,14 +141,16 @@ class SourceFetcher:
             timer.cancel()
         self._source.fetch_limit.note(response)
         if response.error_code:  # such as an evicted session
-            self._session_id = self._session_epoch = 0
+            self._session_id = 0
+            self._session_epoch = 0
             await asyncio.sleep(THROTTLE_PAUSE)
             return
         self._session_id = response.session_id
         self._session_epoch = self._session_epoch % (2**31 - 1) + 1 if response.session_id else 0
         await self._take(response.results)
         if not response.throttle_ms:  # a throttled response is empty, whatever the source has
-            now, now_ms = clock.monotonic(), clock.wall_ms()
+            now = clock.monotonic()
+            now_ms = clock.wall_ms()
             for copy, position in wanted:
                 if copy in self.epochs:
                     copy.answered(position, now, now_ms)
@@ -171,7 +174,8 @@ class SourceFetcher:
             # A session would report an idle partition only once.
             self._session_epoch = 0
         before = self._asked if self._session_epoch else {}
-        self._asked, changed = {}, []
+        self._asked = {}
+        changed = []
         for asked in wanted:
             copy, (offset, last_epoch, size, _) = asked
             ref = (copy.source_topic_id if by_id else copy.replica.topic, copy.replica.index)
@@ -203,13 +207,16 @@ class SourceFetcher:
         return copy in self.epochs and copy.is_compared
 
     async def _take(self, results: list[FetchResult]) -> None:
-        clock, out_of_range = self._base.clock, []
+        clock = self._base.clock
+        out_of_range = []
         pace = Pace(clock.monotonic, WorkClass.RESPONSES)
         for result in results:
-            asked, now = self._asked.get((result.topic, result.partition)), clock.monotonic()
+            asked = self._asked.get((result.topic, result.partition))
+            now = clock.monotonic()
             if asked is None or not self._is_awaited(asked):
                 continue
-            copy, records = asked.copy, records_of(result)
+            copy = asked.copy
+            records = records_of(result)
             if result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                 out_of_range.append(asked)
             elif result.error_code:
@@ -237,7 +244,8 @@ class SourceFetcher:
     async def _look_up_ranges(self, out_of_range: list[_Asked]) -> None:
         """Apache Kafka's error does not say on which side the offset lies."""
         keys = [(copy.replica.topic, copy.replica.index) for copy, _ in out_of_range]
-        starts, ends = await self._source.offsets(keys, EARLIEST), await self._source.offsets(keys, LATEST)
+        starts = await self._source.offsets(keys, EARLIEST)
+        ends = await self._source.offsets(keys, LATEST)
         for key, asked in zip(keys, out_of_range, strict=True):
             if not self._is_awaited(asked):
                 continue

@@ -73,7 +73,8 @@ async def read_group(
     if is_queue(group):
         return await _read_queue(source, broker_id, group.group_id, topics)
     asked = OffsetFetchRequest.OffsetFetchRequestGroup(group.group_id, topics=None)
-    request, found = OffsetFetchRequest(groups=[asked], require_stable=is_stable), []
+    request = OffsetFetchRequest(groups=[asked], require_stable=is_stable)
+    found = []
     for answer in (await source.call(ApiKey.OFFSET_FETCH, request, broker_id)).groups:
         _check_group(answer.error_code, f"the offsets of group {group.group_id!r}")
         for topic in answer.topics:
@@ -102,7 +103,8 @@ async def _read_queue(
     ends = await source.offsets(before, LATEST)
     positions = await _queue_positions(source, broker_id, group_id, topics)
     exact = await _finished_tasks(source, broker_id, group_id)
-    offsets, tasks = [], {}
+    offsets = []
+    tasks = {}
     for key, (start, lag) in positions.items():
         if key in exact:
             tasks[key] = SourceTasks(exact[key], is_exact=len(exact[key].ranges) < MAX_RANGES)
@@ -119,7 +121,8 @@ async def _queue_positions(
     source: SourceCluster, broker_id: int, group_id: str, topics: Container[str]
 ) -> dict[SourcePartition, _QueuePosition]:
     asked = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id, None)
-    request, found = DescribeShareGroupOffsetsRequest([asked]), {}
+    request = DescribeShareGroupOffsetsRequest([asked])
+    found = {}
     for group in (await source.call(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, broker_id)).groups:
         _check_group(group.error_code, f"the offsets of queue {group_id!r}")
         for topic in group.topics:

@@ -74,4 +74,5 @@ class SourceLog:
 
     def _skip_to(self, offset: int) -> None:
         if offset > self.offset:
-            self.offset = self.last_gap_end = offset
+            self.offset = offset
+            self.last_gap_end = offset

@@ -63,7 +63,8 @@ class TopicSurvey:
 
     async def compare(self) -> None:
         """Fill `planned` and `problems`, and change nothing."""
-        following, new = [], []
+        following = []
+        new = []
         for number, candidate in enumerate(describe_topics(await self._source.metadata(None))):
             if not number % TOPICS_PER_REQUEST:
                 await asyncio.sleep(0)
@@ -93,7 +94,8 @@ class TopicSurvey:
 
     async def _admitted(self, topics: list[SourceTopic]) -> list[SourceTopic]:
         """The topics that may join the mirror."""
-        known, admitted = self._context.image.topics, []
+        known = self._context.image.topics
+        admitted = []
         ranges = await self._context.ranges(
             known.by_name[topic.name] for topic in topics if topic.name in known
         )
@@ -136,7 +138,8 @@ class TopicSurvey:
                 )
 
     def _plan(self, topic: SourceTopic, configs: list[SourceConfig]) -> None:
-        image, configuration = self._context.image, self._context.base.configuration
+        image = self._context.image
+        configuration = self._context.base.configuration
         changes, left_out, min_isr = plan_configs(
             configs, configuration.layers(image, topic.name), has_schemas=self._mirror.settings.schemas
         )
@@ -162,7 +165,8 @@ def _obstacle(
     if len(local.partitions) > source.partitions:
         return "has more partitions than the source's"
     found = {ranges.get((local.name, index)) for index in range(len(local.partitions))}
-    unanswered, never_written = None, (0, 0)
+    unanswered = None
+    never_written = (0, 0)
     if found - {unanswered, never_written}:
         return "has records"
     return "may have records, since a leader does not answer" if unanswered in found else ""

@@ -58,7 +58,8 @@ class ClientInstance(msgspec.Struct, gc=False):
         if now < self.next_get:
             raise KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED)
         # Clients jitter their first push, which may therefore come early.
-        self.next_get, self.next_push = now + self.wanted.interval_ms / 1000, now
+        self.next_get = now + self.wanted.interval_ms / 1000
+        self.next_push = now
 
     def admit_push(self, push: PushTelemetryRequest, max_bytes: int, now: float) -> None:
         """Allow one PushTelemetry in each interval, and a last push at any time. Raises KafkaError."""
@@ -68,7 +69,8 @@ class ClientInstance(msgspec.Struct, gc=False):
         if now < self.next_push and not push.terminating:
             raise KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED)
         # After the next two errors, the client asks for its subscription at once.
-        self.next_get, self.next_push = now, now + self.wanted.interval_ms / 1000
+        self.next_get = now
+        self.next_push = now + self.wanted.interval_ms / 1000
         if push.subscription_id != self.wanted.subscription_id(self.instance_id):
             raise KafkaError(ErrorCode.UNKNOWN_SUBSCRIPTION_ID)
         if push.compression_type not in tuple(Compression):
@@ -96,7 +98,8 @@ class ClientInstances:
         instance = self.by_id.get(instance_id)
         if instance is None or instance.wanted != wanted:
             self.forget(instance_id)
-            instance = self.by_id[instance_id] = ClientInstance(instance_id, selectors, wanted)
+            instance = ClientInstance(instance_id, selectors, wanted)
+            self.by_id[instance_id] = instance
         instance.seen_at = now
         self.by_id.move_to_end(instance_id)
         for _ in range(_EXPIRED_AT_ONCE):

@@ -44,7 +44,8 @@ def loop_load(samples: Sequence[LoopSample]) -> LoopLoad | None:
     """The load between the first and the last sample; None without two samples."""
     if len(samples) < 2:
         return None
-    first, last = samples[0], samples[-1]
+    first = samples[0]
+    last = samples[-1]
     seconds = last.at - first.at
     return LoopLoad(
         window_ms=round(seconds * 1000),

@@ -21,16 +21,28 @@ MAX_ATTRIBUTES: Final = 16
 LONGEST_TEXT: Final = 256
 """Bytes that are kept of a name or value."""
 
-_VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
+_VARINT = 0
+_FIXED64 = 1
+_BYTES = 2
+_FIXED32 = 5
 _RESOURCE_METRICS: Final = 1
-_RESOURCE, _SCOPE_METRICS = 1, 2
+_RESOURCE = 1
+_SCOPE_METRICS = 2
 _RESOURCE_ATTRIBUTES: Final = 1
 _METRICS: Final = 2
-_NAME, _GAUGE, _SUM = 1, 5, 7
-_POINTS, _TEMPORALITY, _IS_MONOTONIC = 1, 2, 3
-_AS_DOUBLE, _AS_INT, _POINT_ATTRIBUTES = 4, 6, 7
-_KEY, _VALUE = 1, 2
-_STRING_VALUE, _INT_VALUE = 1, 3
+_NAME = 1
+_GAUGE = 5
+_SUM = 7
+_POINTS = 1
+_TEMPORALITY = 2
+_IS_MONOTONIC = 3
+_AS_DOUBLE = 4
+_AS_INT = 6
+_POINT_ATTRIBUTES = 7
+_KEY = 1
+_VALUE = 2
+_STRING_VALUE = 1
+_INT_VALUE = 3
 _CUMULATIVE: Final = 2
 
 Attributes = tuple[tuple[str, str], ...]
@@ -80,7 +92,8 @@ def _points(encoded: bytes, shared: Attributes, limit: int) -> Steps[list[DataPo
     metric = yield from _read(encoded)
     data = yield from _read(metric.last(_SUM) or metric.last(_GAUGE))
     is_counter = data.varints.get(_TEMPORALITY) == _CUMULATIVE and bool(data.varints.get(_IS_MONOTONIC))
-    name, points = metric.text(_NAME), []
+    name = metric.text(_NAME)
+    points = []
     for each in data.every(_POINTS)[:limit]:
         point = yield from _read(each)
         if _AS_DOUBLE in point.fixed:
@@ -105,7 +118,8 @@ def _attributes(pairs: list[bytes]) -> Steps[Attributes]:
 
 
 def _read(data: bytes) -> Steps[_Fields]:
-    fields, position = _Fields(), 0
+    fields = _Fields()
+    position = 0
     for _ in range(MAX_FIELDS + 1):
         yield
         if position == len(data):

@@ -48,7 +48,8 @@ class MetricsSubscriptions:
     def of(self, configs: ConfigsImage) -> list[Mapping[str, str]]:
         """The values of each subscription."""
         if configs.version is not self._version:
-            self._version, wanted = configs.version, ConfigResourceType.CLIENT_METRICS
+            self._version = configs.version
+            wanted = ConfigResourceType.CLIENT_METRICS
             self._found = [configs.of(ConfigResource(wanted, name)) for name in configs.names(wanted)]
         return self._found
 

@@ -76,7 +76,8 @@ class BrokerTraffic(dict[TopicRef, TopicTraffic]):
         topic = self._topics().find(ref)
         if topic is None:
             return self.others
-        counts = self[ref] = self.by_name.setdefault(topic.name, TopicTraffic())
+        counts = self.by_name.setdefault(topic.name, TopicTraffic())
+        self[ref] = counts
         return counts
 
     def fetched(self, results: Iterable[FetchResult]) -> None:

@@ -212,7 +212,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._waiting.clear()
         self._outgoing.close()
         self._end_timing()
-        self._transport = self._outgoing.transport = LOST_TRANSPORT
+        self._transport = LOST_TRANSPORT
+        self._outgoing.transport = LOST_TRANSPORT
         for slot in waiting:
             slot.lose()
         while self.on_lost:
@@ -232,7 +233,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._frames.leave()
         self._shared.open.pop(self, None)
         # The gate refers to this connection. In that cycle, the buffers would wait for the garbage collector.
-        self._gate, self._dispatch = None, _ignore
+        self._gate = None
+        self._dispatch = _ignore
 
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._frames.is_lent:
@@ -305,7 +307,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             return
         writer = self._writer
         if isinstance(writer, Outgoing):
-            writer = self._writer = TimedWrites(writer, self._waiting, self._shared.now, self._end_timing)
+            writer = TimedWrites(writer, self._waiting, self._shared.now, self._end_timing)
+            self._writer = writer
         writer.observe_newest(on_sent)
 
     def _end_timing(self) -> None:
@@ -375,7 +378,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         """End the wait of `mute`, if there is a wait."""
         if self._mute_ends is not None:
             self._mute_ends.cancel()
-            self._mute_ends = self._idle_since = None
+            self._mute_ends = None
+            self._idle_since = None
             self._shared.departures.forget(self._descriptor)
             self.resume(Pause.THROTTLED)
 
@@ -513,7 +517,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _start_requests(self, until: float) -> None:
         """Dispatch frames until none is left, the next request must wait, or the turn's time is over."""
-        frames, must_wait = self._frames, self._next_must_wait()
+        frames = self._frames
+        must_wait = self._next_must_wait()
         while not must_wait and (frame := frames.next_frame()) is not None:
             response = self._dispatch(self, frame)  # None if the handler responds later, or never
             # Both branches tell whether the next request must wait.
@@ -541,7 +546,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _yield_turn(self) -> None:
         """Leave the other requests to a later turn. Reading stops, or uvloop would go on with this socket."""
-        self._flow.turn, self._bytes_in_turn = Turn.YIELDED, 0
+        self._flow.turn = Turn.YIELDED
+        self._bytes_in_turn = 0
         # Callbacks run before sockets are read. The extra pass lets requests that have just arrived go first.
         self._loop.call_soon(self._queue_for_turn)
 
@@ -553,7 +559,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _prepare_to_read(self) -> None:
         """Account for the buffer's memory, and pause or resume the socket if that is due."""
-        flow, frames = self._flow, self._frames
+        flow = self._flow
+        frames = self._frames
         if frames.needs_accounting and not self._frames.is_lent:  # a lent buffer stays as it is
             frames.take_memory(is_held=self._next_must_wait())
             if self._waiting and frames.buffered:
@@ -564,7 +571,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _end_poll(self, slot: ResponseSlot) -> None:
         """End a long poll behind which a request has begun to arrive, if the client has earned that."""
-        end, slot.end_poll = slot.end_poll, None
+        end = slot.end_poll
+        slot.end_poll = None
         if end is not None and slot.parts is None and self.session.take_early_response():
             end()
 
@@ -643,7 +651,9 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _flush(self) -> None:
         if self._ready and self._flow.life not in WITHOUT_SOCKET:
-            ready, self._ready, self._ready_size = self._ready, [], 0
+            ready = self._ready
+            self._ready = []
+            self._ready_size = 0
             self._writer.write(ready)
             if self._has_unread or self._outgoing.busy:
                 self._count_unread()

@@ -41,7 +41,8 @@ class ConfiguredQuotas:
         image = self._image()
         cached = self._cached.get(listener)
         if cached is None or cached[0] is not image.configs.version:
-            cached = self._cached[listener] = image.configs.version, self._read(image, listener)
+            cached = image.configs.version, self._read(image, listener)
+            self._cached[listener] = cached
         return cached[1]
 
     def _read(self, image: MetadataImage, listener: str) -> ConnectionQuota:

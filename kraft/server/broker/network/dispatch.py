@@ -178,7 +178,8 @@ class Dispatcher:
         return None
 
     def _handle_message(self, api: Api, request: Request) -> Sequence[ResponsePart] | None:
-        connection, size = request.connection, len(request.body)
+        connection = request.connection
+        size = len(request.body)
         memory = connection.shared.working
         kind = memory.kind_of(api.key, size) if size >= LONG_REQUEST or api.effect is Effect.READS else None
         if kind is not None and (size >= LONG_REQUEST or not memory.may_start(kind)):
@@ -256,7 +257,9 @@ class Dispatcher:
         reservation: Reservation | None,
     ) -> None:
         """Send `response` when it is ready. None stands for a request that is not decoded yet."""
-        header, size, lane = request.header, len(request.body), self._lanes[api.key]
+        header = request.header
+        size = len(request.body)
+        lane = self._lanes[api.key]
         response_size: int | None = None
         try:
             if response is None:
@@ -293,7 +296,8 @@ def admit_long(request: Request, start: Callable[[Request, ResponseSlot, Reserva
 
     The memory is released with the response. A request that waits for other clients must release it earlier.
     """
-    connection, memory = request.connection, request.connection.shared.working
+    connection = request.connection
+    memory = request.connection.shared.working
     connection.keep_frame()
     slot = connection.defer(hold=True)
     reservation = memory.reserve(

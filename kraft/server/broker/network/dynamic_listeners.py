@@ -93,7 +93,8 @@ def added_tls_listeners(layers: ConfigLayers) -> set[str]:
 async def check_listener_change(before: ConfigLayers, after: ConfigLayers, tls: NodeTls | None) -> None:
     """Raise ValueError unless the broker can serve the listeners of `after`. Tries each new port."""
     in_file = ConfigLayers(static=after.static)
-    of_file, wanted = _client_listeners(in_file), _client_listeners(after)
+    of_file = _client_listeners(in_file)
+    wanted = _client_listeners(after)
     named = parse_protocols(_text(_PROTOCOLS, after))
     for name, address in of_file.items():
         if wanted.get(name) != address:
@@ -167,11 +168,13 @@ async def _serve(
     listeners: Listeners, listener: _Added, configuration: BrokerConfiguration, metadata: MetadataCache
 ) -> None:
     """Serve one listener until cancelled. Retries while its address or its stores cannot be used."""
-    (name, address, _), tls = listener, configuration.tls
+    (name, address, _) = listener
+    tls = configuration.tls
     while True:
         try:
             async with contextlib.AsyncExitStack() as stack:
-                protocol = listeners.protocols[name] = _served_protocol(listener)
+                protocol = _served_protocol(listener)
+                listeners.protocols[name] = protocol
                 if protocol.uses_tls:
                     assert tls is not None, "a node has its TLS settings"
                     await tls.add(tls.settings(name, protocol, configuration.layers(metadata.image).broker))

@@ -76,7 +76,9 @@ class Pause(Enum):
 WITHOUT_SOCKET: Final = (ConnectionState.LEFT, ConnectionState.CLOSED)
 ENDED_BY_BROKER: Final = (ConnectionState.CLOSING, ConnectionState.CLOSED)
 
-_IDLE, _RUNNING = Turn.IDLE, Turn.RUNNING  # looking up an enum member would cost every request
+# Looking up an enum member would cost every request.
+_IDLE = Turn.IDLE
+_RUNNING = Turn.RUNNING
 _STILL_READING: Final = frozenset({Pause.THROTTLED})
 _AFTER_CLOSE: Final = {
     ConnectionState.OPEN: ConnectionState.CLOSING,

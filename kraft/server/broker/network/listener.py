@@ -95,10 +95,13 @@ class Listeners:
         self._bound: list[_Bound] = []
         self.counts = ConnectionCounts()
         self._disconnected = asyncio.Event()
-        self._is_short_of_files = self._is_listening = False
+        self._is_short_of_files = False
+        self._is_listening = False
         self.protocols = dict(security.protocols)
         """The protocol of each listener, set before the listener accepts. The default is PLAINTEXT."""
-        self.tls, self._audit, self.logins = security.tls, security.audit, security.logins
+        self.tls = security.tls
+        self._audit = security.audit
+        self.logins = security.logins
         self._handshakes: Handshakes | None = None
         if any(map(self._uses_tls, self.protocols)):
             self._tls_handshakes()

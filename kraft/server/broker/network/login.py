@@ -207,7 +207,9 @@ class Login:
             self._step(exchange, None, exchange.mechanism.respond(bytes(frame)))
             return
         header = parse_request_header(frame)
-        key, version, body = header.api_key, header.api_version, frame[header.body :]
+        key = header.api_key
+        version = header.api_version
+        body = frame[header.body :]
         if len(body) > LONG_REQUEST and key in _ANSWERED:  # a session keeps the names in ApiVersions
             self._fail(
                 LoginRefused(f"{len(frame)} bytes before the login; only SaslAuthenticate may be long")
@@ -276,7 +278,8 @@ class Login:
     def _admit(
         self, exchange: _Exchange, header: RequestHeader | None, identity: LoginIdentity, reply: bytes | None
     ) -> None:
-        shared, session = self._shared, self._connection.session
+        shared = self._shared
+        session = self._connection.session
         earlier = shared.admitted.get(self)
         if earlier is not None and earlier.principal != identity.principal:
             change = f"from {earlier.principal}: {identity.principal}"
@@ -355,7 +358,8 @@ class Login:
     def _send(self, parts: Sequence[ResponsePart]) -> None:
         now = self._shared.clock.monotonic()
         self._began = now - self.client_seconds(now)
-        slot, self._slot = self._slot, None
+        slot = self._slot
+        self._slot = None
         assert slot is not None, "each frame has one response"
         slot.send(parts)
 
@@ -371,7 +375,8 @@ class Login:
         for wait in (self._timer, self._task):
             if wait is not None:
                 wait.cancel()
-        self._timer = self._task = None
+        self._timer = None
+        self._task = None
 
 
 def _encode(header: RequestHeader, response: Message) -> bytes:
@@ -392,7 +397,9 @@ def _out_of_turn(header: RequestHeader) -> LoginRefused:
 
 def _illegal_state(header: RequestHeader, body: memoryview) -> bytes:
     """The response to a request in mid-login. Unlike Kafka, the broker decodes few kinds for a stranger."""
-    key, version, code = header.api_key, header.api_version, ErrorCode.ILLEGAL_SASL_STATE
+    key = header.api_key
+    version = header.api_version
+    code = ErrorCode.ILLEGAL_SASL_STATE
     if key not in _ANSWERED or not APIS[key].accepts(version):
         return b""
     if key != ApiKey.METADATA:

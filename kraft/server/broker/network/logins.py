@@ -68,7 +68,8 @@ class Logins:
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Close the connections of removed users and tokens."""
-        old, new = delta.old, delta.new
+        old = delta.old
+        new = delta.new
         if new.scram_credentials is old.scram_credentials and new.delegation_tokens is old.delegation_tokens:
             return
         admitted = self._shared.admitted

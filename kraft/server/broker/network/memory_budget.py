@@ -68,7 +68,8 @@ class MemoryAccount:
 
     def add(self, size: int) -> None:
         """Count bytes without a check. A negative size releases them."""
-        budget, before = self._budget, self.used
+        budget = self._budget
+        before = self.used
         self.used += size
         budget.free -= max(self.used, budget.guaranteed) - max(before, budget.guaranteed)
         if size < 0 and before >= budget.guaranteed:

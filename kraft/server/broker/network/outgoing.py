@@ -68,7 +68,8 @@ class Outgoing:
         """Unsent bytes at the last call of `has_progressed`."""
         self._paused = False
         self._is_loading = False
-        self._queued_at = self._gives_way_until = 0.0
+        self._queued_at = 0.0
+        self._gives_way_until = 0.0
         self._probed: tuple[LogSlice | None, float] = None, 0.0
         self._closed = False
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
@@ -165,7 +166,8 @@ class Outgoing:
         piece = (is_direct and self._view()) or self._piece(is_direct=is_direct)
         if piece is None:
             return None
-        count = sent = len(piece)
+        count = len(piece)
+        sent = count
         if is_direct:
             assert self.socket is not None
             try:
@@ -187,7 +189,8 @@ class Outgoing:
 
     def _view(self) -> memoryview | None:
         """The next bytes, if they need no copy: the last part, or many from the cache of remote reads."""
-        part, start = self._queue[0], self._sent
+        part = self._queue[0]
+        start = self._sent
         if isinstance(part, bytes):
             return memoryview(part)[start:] if len(self._queue) == 1 else None
         if not _is_for_view(part):
@@ -233,7 +236,8 @@ class Outgoing:
 
     def _kept(self, part: LogSlice, start: int, size: int) -> bytes | memoryview | Load | None:
         """See `LogSlice.kept`. An unreadable slice has no bytes."""
-        now, (probed, probed_at) = self._loop.time(), self._probed
+        now = self._loop.time()
+        (probed, probed_at) = self._probed
         if not part.is_old and now - self._queued_at < CACHED_FOR:
             return None
         if now - self._queued_at < PROBE_LASTS and part.is_warm:  # the read has probed the cache

@@ -58,7 +58,8 @@ class RequestBuffer(FrameReader):
         super().__init__(max_frame)
         self._memory = memory
         self._owner: BufferOwner | None = owner
-        self._first_capacity = self.taken = self.capacity
+        self._first_capacity = self.capacity
+        self.taken = self._first_capacity
         """The buffer's initial size and its currently accounted size, in bytes."""
         self.client = _NOBODY
         """The sender of the latest request for which the buffer has grown."""
@@ -156,7 +157,8 @@ class RequestBuffer(FrameReader):
 
     def _take_step(self) -> bool:
         """Enlarge the buffer for the arriving request. Returns False if the connection must wait."""
-        arriving, has_spare_room = self.arriving, self._may_have_spare_room()
+        arriving = self.arriving
+        has_spare_room = self._may_have_spare_room()
         if not has_spare_room:
             capacity = self._next_step()
         else:
@@ -167,7 +169,8 @@ class RequestBuffer(FrameReader):
             if not self._memory.take(self, whole):
                 self._memory.wait(self, whole)
                 return False
-            capacity, self._promised_until = arriving, request_ends
+            capacity = arriving
+            self._promised_until = request_ends
             # The reservation may exceed the limit, so the buffer must not stay for the next request.
             self._frugal_until = max(self._frugal_until, request_ends + 1)
         self._admitted_until = request_ends
@@ -296,7 +299,8 @@ class RequestBuffer(FrameReader):
 
     def review(self) -> None:
         """See `Receiver`. A connection is slow if it would need more than four reviews to fill its buffer."""
-        arrived, self._reviewed_at = self._received - self._reviewed_at, self._received
+        arrived = self._received - self._reviewed_at
+        self._reviewed_at = self._received
         if self._owner is not None and arrived < self._capacity // 4:
             self.be_frugal()
             self._trim(is_held=False)
@@ -346,7 +350,8 @@ class RequestBuffer(FrameReader):
 
     def _avoid_writes(self) -> None:
         """Leave a buffer that a thread uses. A new one would cost as much as its write."""
-        used, left = {id(each) for each in self.in_writing}, self._view
+        used = {id(each) for each in self.in_writing}
+        left = self._view
         if id(left) not in used:
             return
         free = next((index for index, each in enumerate(self._spares) if id(each) not in used), None)

@@ -128,7 +128,8 @@ class RequestMemory:
         """The connection that exceeds the limit to finish its request."""
         self._progress: dict[Receiver, ArrivingRequest] = {}
         self._next_check: asyncio.TimerHandle | None = None
-        self._is_serving_due = self._is_review_due = False
+        self._is_serving_due = False
+        self._is_review_due = False
         self.is_short = False
         """Whether connections wait for memory. Other connections then release their spare buffers."""
 
@@ -163,7 +164,8 @@ class RequestMemory:
 
     def take_part(self, receiver: Receiver, size: int, whole: int) -> bool:
         """Raise a reservation to `size` bytes, for a request that may need `whole`. See `take`."""
-        need, margin = self._need(receiver, whole), self._allowance // WHOLE_DIVISOR
+        need = self._need(receiver, whole)
+        margin = self._allowance // WHOLE_DIVISOR
         if self._must_queue(receiver, need) or not self._has_room(need, margin):
             return False
         self._grant(receiver, size)
@@ -265,13 +267,16 @@ class RequestMemory:
 
     def _serve_waiting(self) -> None:
         self._is_serving_due = False
-        needs, left = deque(self._queues), BUFFERS_PER_PASS
+        needs = deque(self._queues)
+        left = BUFFERS_PER_PASS
         while needs and left:
             need = needs.popleft()
             if need not in self._queues or not self._admits(need):
                 continue
-            queue = self._queues[need] = self._queues.pop(need)
-            receiver = self._served = next(iter(queue))
+            queue = self._queues.pop(need)
+            self._queues[need] = queue
+            receiver = next(iter(queue))
+            self._served = receiver
             self.stop_waiting(receiver)
             receiver.memory_released()
             self._served = None
@@ -319,7 +324,8 @@ class RequestMemory:
         if not self._waiting:
             self._progress.clear()
             return
-        before, self._progress = self._progress, {each: each.progress() for each in self._taken}
+        before = self._progress
+        self._progress = {each: each.progress() for each in self._taken}
         for receiver, (size, arrived) in tuple(self._progress.items()):
             last = before.get(receiver)
             if last is None or not size or last.size != size:

@@ -62,11 +62,13 @@ class ResponseSlot:
         assert self.parts is None, "a request is answered once"
         for amend in self.before_sending:
             parts = amend(parts)
-        self.parts, self.on_lost = parts, ()
+        self.parts = parts
+        self.on_lost = ()
         self._connection.response_ready(self)
 
     def lose(self) -> None:
         """Tell the observers that the connection has closed."""
-        observers, self.on_lost = self.on_lost, ()  # an observer refers to this slot
+        observers = self.on_lost
+        self.on_lost = ()  # an observer refers to this slot
         for observer in observers:
             observer()

@@ -76,7 +76,8 @@ class ClientSession:
         responses, and earns each further one with a response that has records.
         """
         earned = min(self._early_responses + self.fetches_with_records, MAX_EARLY_RESPONSES)
-        self._early_responses, self.fetches_with_records = max(earned - 1, 0), 0
+        self._early_responses = max(earned - 1, 0)
+        self.fetches_with_records = 0
         return earned > 0
 
     def offset_listed(self, partition: tuple[bytes, int]) -> None:

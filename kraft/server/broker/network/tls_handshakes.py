@@ -179,7 +179,9 @@ class Handshake(asyncio.BufferedProtocol):
     def _hand_over(self, user: str | None) -> None:
         assert self._engine is not None
         self._end()
-        audit, listener, address = self._shared.audit, self.arrival.listener, self._address
+        audit = self._shared.audit
+        listener = self.arrival.listener
+        address = self._address
         connection = self.arrival.connect()
         if user is not None:
             connection.session.principal = f"User:{user}"

@@ -48,7 +48,8 @@ class TlsEngine:
     __slots__ = ("incoming", "outgoing", "tls")
 
     def __init__(self, context: ssl.SSLContext) -> None:
-        self.incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.incoming = ssl.MemoryBIO()
+        self.outgoing = ssl.MemoryBIO()
         self.tls = context.wrap_bio(self.incoming, self.outgoing, server_side=True)
 
 
@@ -64,7 +65,9 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
     ) -> None:
         super().__init__()
         self._raw = raw
-        self._tls, self._incoming, self._outgoing = engine.tls, engine.incoming, engine.outgoing
+        self._tls = engine.tls
+        self._incoming = engine.incoming
+        self._outgoing = engine.outgoing
         inner: Any = getattr(engine.tls, "_sslobj", engine.tls)
         self._read: Callable[[int, memoryview], int] = inner.read
         """`SSLObject.read` without its Python wrapper, which would run for each record."""
@@ -110,7 +113,8 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
             self._next_turn.cancel()
         self._wants_data = False
         # Without the reference cycle, the buffers need not wait for the garbage collector.
-        connection, self._connection = self._connection, asyncio.BufferedProtocol()
+        connection = self._connection
+        self._connection = asyncio.BufferedProtocol()
         connection.connection_lost(exc)
 
     def pause_writing(self) -> None:
@@ -154,7 +158,10 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
         OpenSSL gets one slice even after `until`, so that every turn makes progress.
         """
-        incoming, read, size, filled = self._incoming, self._read, len(room), 0
+        incoming = self._incoming
+        read = self._read
+        size = len(room)
+        filled = 0
         has_fed = False
         try:
             while filled < size:
@@ -162,7 +169,8 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
                 if incoming.pending < _LONGEST_RECORD:
                     if self._unfed and (not has_fed or perf_counter() <= until):
                         incoming.write(self._unfed[:SLICE])
-                        self._unfed, has_fed = self._unfed[SLICE:], True
+                        self._unfed = self._unfed[SLICE:]
+                        has_fed = True
                     elif not incoming.pending and not self._tls.pending():
                         break
                 try:
@@ -181,7 +189,8 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _drop_the_rest(self) -> None:
         """The client has sent TLS's closing message. Nothing after that message counts."""
-        self._has_ended, self._unfed = True, _NOTHING
+        self._has_ended = True
+        self._unfed = _NOTHING
         self._incoming.read()
 
     def _deliver_soon(self) -> None:

@@ -54,7 +54,8 @@ class UnreadResponses:
         if not (unread := reader.unread):
             self.end(reader)
             return False
-        before, self._unread[reader] = self._unread.get(reader, 0), unread
+        before = self._unread.get(reader, 0)
+        self._unread[reader] = unread
         self._account.add(unread - before)
         if self._next_check is None and (unread >= LARGE_BACKLOG or reader.is_blocked):
             self._schedule_check()
@@ -73,7 +74,8 @@ class UnreadResponses:
         """Disconnect clients that do not read, until the unread responses have room."""
         for reader in tuple(self._unread):
             self.count(reader)
-        before, self._at_last_check = self._at_last_check, {each: each.position for each in self._unread}
+        before = self._at_last_check
+        self._at_last_check = {each: each.position for each in self._unread}
         for reader in sorted(self._unread, key=self._unread.__getitem__, reverse=True):
             is_stalled = reader in before and self._is_stalled(reader, reader.position - before[reader])
             if is_stalled and not self._account.has_room():

@@ -83,7 +83,8 @@ class Reservation:
     def release(self, response_size: int | None = None) -> None:
         """Give the memory back, or leave the queue. Further calls do nothing."""
         self.stop_waiting()
-        size, self.size = self.size, 0
+        size = self.size
+        self.size = 0
         if size:
             if response_size is not None:
                 self.kind.note_response(response_size)
@@ -99,7 +100,8 @@ class WorkingMemory:
     """The admitted and the waiting requests of one broker."""
 
     def __init__(self, budget: MemoryBudget) -> None:
-        self._account, self._unread = budget.working, budget.unread
+        self._account = budget.working
+        self._unread = budget.unread
         self._kinds: dict[tuple[int, int], RequestKind] = {}
         self._queued: dict[RequestKind, None] = {}
         """The kinds with waiting requests. The one that was served longest ago comes first."""
@@ -131,7 +133,8 @@ class WorkingMemory:
         if self.may_start(kind):
             return self.reserve_started(kind)
         reservation = Reservation(self, kind, client)
-        kind.waiting.setdefault(client, OrderedDict())[reservation] = self._queued[kind] = None
+        kind.waiting.setdefault(client, OrderedDict())[reservation] = None
+        self._queued[kind] = None
         slot.on_lost += (reservation.stop_waiting,)
         return reservation
 

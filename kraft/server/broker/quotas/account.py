@@ -27,10 +27,14 @@ class QuotaAccount(msgspec.Struct, eq=False):
 
     def look_up(self, stored: StoredQuotas, principal: str, client_id: str | None) -> bool:
         """Find the limits of this client. Returns whether they differ from the earlier limits."""
-        self.stored, self.principal, self.client_id = stored, principal, client_id
+        self.stored = stored
+        self.principal = principal
+        self.client_id = client_id
         limits = client_limits(stored, principal.partition(":")[2], client_id or "")
         before = self.produce, self.fetch, self.request, self.mutation
-        self.produce, self.fetch = limits.get(QuotaKind.PRODUCE), limits.get(QuotaKind.FETCH)
-        self.request, self.mutation = limits.get(QuotaKind.REQUEST), limits.get(QuotaKind.MUTATION)
+        self.produce = limits.get(QuotaKind.PRODUCE)
+        self.fetch = limits.get(QuotaKind.FETCH)
+        self.request = limits.get(QuotaKind.REQUEST)
+        self.mutation = limits.get(QuotaKind.MUTATION)
         self.is_limited = bool(limits)
         return before != (self.produce, self.fetch, self.request, self.mutation)

@@ -68,7 +68,8 @@ class ConnectionRates:
         limit = self.limits.of(address)
         if limit is None:
             return True
-        bucket, now = self.buckets[limit.bucket], self._now()
+        bucket = self.buckets[limit.bucket]
+        now = self._now()
         wait = min(bucket.wait(limit.rate, now) + 1 / limit.rate, self._longest_delay)
         if not milliseconds(wait) or bucket.is_unused:
             bucket.record(1, limit.rate, now)
@@ -94,9 +95,10 @@ class ClientQuotas:
     """The quotas of one broker. `now` gives monotonic seconds."""
 
     def __init__(self, configuration: BrokerConfiguration, turns: Turns, now: Callable[[], float]) -> None:
-        windows = self._windows = Windows(
+        windows = Windows(
             configuration.number("quota.window.num"), configuration.number("quota.window.size.seconds")
         )
+        self._windows = windows
         self._turns = turns
         self._now = now
         self._stored: StoredQuotas = {}
@@ -137,7 +139,8 @@ class ClientQuotas:
             if account is None or not (connection.is_muted or not stored):
                 continue
             if account.look_up(stored, account.principal, account.client_id):
-                account.muted_until, account.has_fetch_waited = 0.0, False
+                account.muted_until = 0.0
+                account.has_fetch_waited = False
                 connection.unmute()
         if not stored:
             for buckets in self.buckets.values():
@@ -155,11 +158,13 @@ class ClientQuotas:
         return handler if api.key in _EXEMPT else partial(self._handle, handler)
 
     def _handle(self, handler: FrameHandler, request: Request) -> _Response | None:
-        connection, header = request.connection, request.header
+        connection = request.connection
+        header = request.header
         session = connection.session
         account = session.quota_account
         if account is None:
-            account = session.quota_account = QuotaAccount()
+            account = QuotaAccount()
+            session.quota_account = account
         if (
             account.stored is not self._stored
             or account.client_id != header.client_id
@@ -190,10 +195,12 @@ class ClientQuotas:
 
     def _admit_produce(self, request: Request, account: QuotaAccount, now: float) -> bool:
         """Charge a Produce request. Returns False if the request was put back, and starts after a wait."""
-        limit, connection = account.produce, request.connection
+        limit = account.produce
+        connection = request.connection
         if limit is None:
             return True
-        bucket, size = self._produced[limit.bucket], _SIZE_BYTES + request.header.body + len(request.body)
+        bucket = self._produced[limit.bucket]
+        size = _SIZE_BYTES + request.header.body + len(request.body)
         if not account.has_produced:
             account.has_produced = True
             wait = bucket.wait_to_start(limit.rate, now)
@@ -206,8 +213,10 @@ class ClientQuotas:
 
     def _fetch_limit(self, connection: ClientConnection, account: QuotaAccount, now: float) -> int:
         """The bytes that a fetch may read, as `ClientSession.fetch_limit`. Mutes a throttled consumer."""
-        limit, room = account.fetch, float(NO_FETCH_LIMIT)
-        may_throttle, account.has_fetch_waited = not account.has_fetch_waited, False
+        limit = account.fetch
+        room = float(NO_FETCH_LIMIT)
+        may_throttle = not account.has_fetch_waited
+        account.has_fetch_waited = False
         if limit is not None:
             wait = self._fetched[limit.bucket].wait(limit.rate, now)
             room = min(room, -wait * limit.rate)

@@ -51,7 +51,8 @@ class ThrottleReport:
         counts.times += 1
         counts.seconds += seconds
         if now >= self._period_ends:
-            self._period_ends, self._lines = now + PERIOD, 0
+            self._period_ends = now + PERIOD
+            self._lines = 0
             self._logged.clear()
         if self._lines == LINES_OF_ALL_QUOTAS:
             return

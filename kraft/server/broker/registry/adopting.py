@@ -44,7 +44,8 @@ class Adoption:
         """Delete a version permanently, unless it has another id or schema here. Raises RegistryError."""
         if (present := self._stored(gone)) is None or gone.content.schema_type not in SchemaType.__members__:
             return []
-        shard, schema_id = self._shard, present.schema_id
+        shard = self._shard
+        schema_id = present.schema_id
         schema, _ = await self._schema_of(gone, schema_id)
         if (present := self._stored(gone)) is None:  # deleted during the parse
             return []
@@ -92,9 +93,11 @@ class Adoption:
         again. A text with the normalized form of the id's stored text therefore counts as the same schema.
         Protobuf is an exception: there the order decides the message indexes of records.
         """
-        shard, content = self._shard, change.content
+        shard = self._shard
+        content = change.content
         plain_forms = Forms(digest(content.schema), digest(content.schema))
-        forms, flaw = plain_forms, ""
+        forms = plain_forms
+        flaw = ""
         known = shard.schemas.get(schema_id)
         # A stored text is parsed again only if it has plain forms, so that each import names a refused text.
         if known is not None and known.content == content and known.forms != plain_forms:

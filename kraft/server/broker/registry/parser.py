@@ -76,7 +76,8 @@ class Parser:
 
     async def check(self, shard: RegistryShard, plan: Plan, versions: Iterable[Version]) -> Findings:
         """Check the plan's schema against each version, up to the first version that refuses it."""
-        level, lenient = str(plan.config.compatibility_level), plan.config.compatibility_policy == "LENIENT"
+        level = str(plan.config.compatibility_level)
+        lenient = plan.config.compatibility_policy == "LENIENT"
         warnings: tuple[str, ...] = ()
         if level == "NONE":
             return Findings()

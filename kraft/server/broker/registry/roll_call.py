@@ -47,7 +47,8 @@ async def confirm_leadership(base: BrokerBase) -> None:
     replica, and commits only with the minimum of in-sync replicas, all of which know its epoch. For example,
     with three replicas and a minimum of two, one answer is enough: the silent replica cannot commit alone.
     """
-    replica, topic = base.replicas.get(SCHEMAS, 0), base.replicas.topics.get(SCHEMAS)
+    replica = base.replicas.get(SCHEMAS, 0)
+    topic = base.replicas.topics.get(SCHEMAS)
     if replica is None or topic is None or not isinstance(replica.role, LeaderRole):
         raise KafkaError(ErrorCode.NOT_COORDINATOR)
     (partition,) = topic.partitions

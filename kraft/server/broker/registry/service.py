@@ -87,7 +87,8 @@ class RegistryService:
     # -- the way to the coordinator ---------------------------------------------------------------
 
     async def _send(self, command: Command) -> Any:
-        method, weight = "GET", COMMAND_BYTES
+        method = "GET"
+        weight = COMMAND_BYTES
         if isinstance(command, Ask):
             method = command.request.method
             weight += len(command.request.body)
@@ -103,7 +104,8 @@ class RegistryService:
 
     async def _repeat(self, command: Command, *, may_run_twice: bool) -> Any:
         monotonic = self._base.clock.monotonic
-        deadline, backoff = monotonic() + RETRY_SECONDS, Backoff(0.01, 0.2)
+        deadline = monotonic() + RETRY_SECONDS
+        backoff = Backoff(0.01, 0.2)
         while not self._is_closed:
             try:
                 return await self._attempt(command)

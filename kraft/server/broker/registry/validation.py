@@ -56,14 +56,16 @@ class SchemaValidation:
         """
         if now >= self._forget_at or self._count >= MAX_REMEMBERED:
             self._accepted.clear()
-            self._count, self._forget_at = 0, now + MEMORY_SECONDS
+            self._count = 0
+            self._forget_at = now + MEMORY_SECONDS
         try:
             header = read_header(records)
         except KafkaError as error:
             raise no_batch(records, error) from None
         if self._is_known(replica, records, header):
             return None
-        config, now_ms = replica.log.config, self._clock.wall_ms()
+        config = replica.log.config
+        now_ms = self._clock.wall_ms()
         replica.check_append(acks)
         check_client_batch(records, header, config, now_ms)
         if not check_crc(records, 0, header):
@@ -72,7 +74,8 @@ class SchemaValidation:
 
     def _is_known(self, replica: LocalReplica, records: Buffer, header: BatchHeader) -> bool:
         """Whether one step shows that all records have tags that were accepted before."""
-        count, stored = header.record_count, memoryview(records)[BATCH_OVERHEAD:]
+        count = header.record_count
+        stored = memoryview(records)[BATCH_OVERHEAD:]
         if count > WORK_PER_STEP:
             return False
         try:
@@ -128,7 +131,8 @@ def _finds_nothing_at_once(steps: LogSteps[FoundTags]) -> bool:
 
 
 def _scan(batch: LongPreparation, field: str, known: Container[bytes]) -> LogSteps[FoundTags]:
-    header, stored = batch.header, memoryview(batch.records)[BATCH_OVERHEAD:]
+    header = batch.header
+    stored = memoryview(batch.records)[BATCH_OVERHEAD:]
     if not header.compression:
         return (yield from other_tags(stored, header.record_count, field, known))
     unpacked = yield from in_thread(lambda: unpack(header.compression, stored))

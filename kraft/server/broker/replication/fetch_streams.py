@@ -138,7 +138,8 @@ class StreamSender:
 
     def _reply(self, now: float) -> None:
         """Send at most one reply, and arrange the next attempt. Records are read at the socket's pace."""
-        channel, stream = self._channel, self._stream
+        channel = self._channel
+        stream = self._stream
         if channel.is_busy or channel.receiver is None:
             return
         try:
@@ -160,7 +161,8 @@ class StreamSender:
 
     def _timer_fired(self) -> None:
         now = max(self._monotonic(), self._timer_at)  # uvloop's timers fire up to a millisecond early
-        self._timer, self._timer_at = None, inf
+        self._timer = None
+        self._timer_at = inf
         self._reply_or_fail(now)
 
 
@@ -225,7 +227,8 @@ class StreamReceiver:
             self._channel.close()
 
     async def _compare_and_send(self, request: StreamFetch) -> None:
-        request, self._uncompared = await self._compare(request), None
+        request = await self._compare(request)
+        self._uncompared = None
         self._send(request, self._clock.monotonic())
 
     async def _apply(self, reply: ReplicaFetchReply, steps: LogSteps[None]) -> None:

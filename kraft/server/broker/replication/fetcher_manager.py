@@ -78,7 +78,8 @@ class ReplicaFetcherManager(Part):
         wake = self._wakes.get(fetcher.leader_id)
         if wake is None:
             assert self._group is not None
-            wake = self._wakes[fetcher.leader_id] = asyncio.Event()
+            wake = asyncio.Event()
+            self._wakes[fetcher.leader_id] = wake
             self._group.create_task(self._follow(fetcher, wake))
         wake.set()
 
@@ -118,8 +119,10 @@ class ReplicaFetcherManager(Part):
 
     async def _stream(self, fetcher: ReplicaFetcher, peer: Peer, wake: asyncio.Event) -> None:
         """Fetch over a stream until the stream fails."""
-        settings, controller = self._settings, self._controller
-        usual_ms, resting_ms = round(settings.wait * 1000), round(max(settings.wait, RESTING_WAIT) * 1000)
+        settings = self._settings
+        controller = self._controller
+        usual_ms = round(settings.wait * 1000)
+        resting_ms = round(max(settings.wait, RESTING_WAIT) * 1000)
 
         def next_fetch(now: float, is_idle: bool) -> StreamFetch:
             wait_ms = resting_ms if is_idle and peer.is_resting else usual_ms

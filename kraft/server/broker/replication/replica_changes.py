@@ -103,7 +103,8 @@ class ReplicaChanges(Part):
         """The last image of which all logs were open."""
         self._next_publish_at = 0.0
         self._stall_grace = StallGrace()
-        self._ticked_at = self._checks_as_of = self._clock.monotonic()
+        self._ticked_at = self._clock.monotonic()
+        self._checks_as_of = self._ticked_at
         self._lane = Lane(WorkClass.CONTROL, self._clock.monotonic)
         self._roles_pending = asyncio.Event()
         self._deadlines_due = asyncio.Event()
@@ -145,7 +146,8 @@ class ReplicaChanges(Part):
 
     def tick(self, now: float) -> None:
         """Trigger a check of the partitions' deadlines, unless a stall may have left fetches unread."""
-        previous, self._ticked_at = self._ticked_at, now
+        previous = self._ticked_at
+        self._ticked_at = now
         due = previous if now - previous >= LONG_STALL else now
         if self._stall_grace.postpones(due, now):
             return
@@ -210,7 +212,8 @@ class ReplicaChanges(Part):
     def _publish_opened(self) -> None:
         self._roles_changed()
         if not self._replicas.has_unopened_logs:
-            self._published = self._complete = self._image
+            self._published = self._image
+            self._complete = self._published
         elif self._complete is EMPTY_IMAGE:
             return  # a starting broker serves no requests until all its logs are open
         else:

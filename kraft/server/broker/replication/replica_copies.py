@@ -91,7 +91,8 @@ class CopyServer(Part):
 
 def read_copy(partition: LocalReplica, asked: CopyRequest) -> CallResult:
     """The first intact batches that were asked for. Raises as `CopyServer.copy` does."""
-    log, offset = partition.log, asked.offset
+    log = partition.log
+    offset = asked.offset
     if offset >= log.end_offset:
         raise KafkaError(ErrorCode.POSITION_OUT_OF_RANGE)
     if offset < log.start_offset and log.config.keeps_entries:

@@ -23,7 +23,8 @@ class Shares(Part):
 
     def __init__(self, context: ShareContext) -> None:
         self._context = context
-        self._tasks = tasks = OwnedTasks(context.on_failure)
+        tasks = OwnedTasks(context.on_failure)
+        self._tasks = tasks
         self._coordinator = ShareCoordinator(context, tasks)
         self.runtime = self._coordinator.runtime
         persister = StatePersister(context, self._coordinator, tasks)

@@ -131,7 +131,8 @@ class ConsumerInstance:
             return
         self._check_exclusive(has_other_kind=isinstance(self._consumer, GroupConsumer))
         await self._check_existing(partitions, may_create=True)
-        consumer = self._consumer = self._consumer or Consumer(self._client.cluster, self._fetching)
+        consumer = self._consumer or Consumer(self._client.cluster, self._fetching)
+        self._consumer = consumer
         removed = set(self._assigned).difference(partitions)
         committing = self._give_up(removed)
         consumer.fetcher.remove(removed)
@@ -188,7 +189,8 @@ class ConsumerInstance:
             await self._give_up(self._assigned)  # a group consumer makes this call itself
             await self._consumer.close()
         finally:
-            self._consumer, self._assigned = None, ()
+            self._consumer = None
+            self._assigned = ()
 
     def _give_up(self, partitions: Collection[TopicPartition]) -> Awaitable[None]:
         """Forget the partitions at once. The result commits their delivered records, with auto commit."""
@@ -293,7 +295,8 @@ class ConsumerInstance:
             matches = await self._matches(self._pattern)
             await self._follow(matches, new_topics=set(matches).difference(self.topics))
         if isinstance(self._consumer, Consumer):
-            fetcher, group = self._consumer.fetcher, self.settings.group
+            fetcher = self._consumer.fetcher
+            group = self.settings.group
             self.seek(dict.fromkeys(fetcher.recreated, 0))
             new = sorted(set(self._assigned).difference(fetcher.partitions))
             positions = await fetch_offsets(self._coordinator, group, new)
@@ -307,7 +310,9 @@ class ConsumerInstance:
         """The next records. They come again, until `mark_delivered` names them."""
         deadline = self._clock.monotonic() + wait
         waiting = [record for records in self._undelivered.values() for record in records]
-        count, size, held = len(waiting), sum(map(_size, waiting)), sum(map(_held_size, waiting))
+        count = len(waiting)
+        size = sum(map(_size, waiting))
+        held = sum(map(_held_size, waiting))
         while self._consumer is not None and not must_end() and held < max_bytes and count < MAX_ITEMS:
             has_enough = count > 0 and size >= self.settings.min_bytes
             left = 0 if has_enough else max(0, deadline - self._clock.monotonic())
@@ -323,10 +328,12 @@ class ConsumerInstance:
 
     def _first_undelivered(self, max_bytes: int) -> dict[TopicPartition, list[DecodedRecord]]:
         chosen: dict[TopicPartition, list[DecodedRecord]] = {}
-        count = size = 0
+        count = 0
+        size = 0
         for partition, records in self._undelivered.items():
             for record in records:
-                count, size = count + 1, size + _size(record)
+                count = count + 1
+                size = size + _size(record)
                 if chosen and (size > max_bytes or count > MAX_ITEMS):
                     return chosen
                 chosen.setdefault(partition, []).append(record)

@@ -99,7 +99,8 @@ class HttpConsumers:
         self._limit.check(name.principal)
         place = ExitStack()
         place.enter_context(self._limit.holding(name.principal, 1))
-        clock, client = self._context.clock, CallerClient(self._context, self._relay, call.client.caller)
+        clock = self._context.clock
+        client = CallerClient(self._context, self._relay, call.client.caller)
         instance = ConsumerInstance(client, settings, clock)
         self._living[name] = _Living(instance, RecordFormat(kind, self._parser), clock.monotonic())
         self._lives.start(self._live(name, self._living[name], place))
@@ -291,7 +292,8 @@ class HttpConsumers:
 
     async def read(self, call: RestCall) -> web.StreamResponse:
         """Send the next records. They count as delivered only after the whole response has left."""
-        query, (_, living) = call.query(bodies.RecordsQuery), self._find(call)
+        query = call.query(bodies.RecordsQuery)
+        (_, living) = self._find(call)
         living.format.check_accepted(call.request.headers.get("Accept", ""))
         wait = living.instance.settings.wait
         most_bytes = self._context.configuration.number("consumer.request.max.bytes")

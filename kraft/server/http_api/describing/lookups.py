@@ -48,7 +48,8 @@ async def named_topic(call: RestCall) -> TopicImage:
 
 def named_partition(call: RestCall, topic: TopicImage) -> tuple[int, PartitionImage]:
     """The partition of the path, with its index."""
-    index, count = int(call.path["partition"]), len(topic.partitions)
+    index = int(call.path["partition"])
+    count = len(topic.partitions)
     if index not in range(count):
         reason = f"Partition {index} not found: {topic.name} has the partitions 0 to {count - 1}."
         raise RestError(RestCode.NO_PARTITION, reason)

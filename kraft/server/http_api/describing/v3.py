@@ -221,7 +221,8 @@ async def describe_partitions(call: RestCall) -> web.StreamResponse:
 
 async def describe_replicas(call: RestCall) -> web.StreamResponse:
     """Serve the list, or the replica that the path names."""
-    topic, cluster = await lookups.named_topic(call), _cluster(call)
+    topic = await lookups.named_topic(call)
+    cluster = _cluster(call)
     index, state = lookups.named_partition(call, topic)
     place = cluster.child("topic", topic.name).child("partition", index)
     replicas = [

@@ -22,7 +22,8 @@ class ObjectSplitter:
         self.pending = bytearray()
         """The bytes of an unfinished object."""
         self._limit = limit
-        self._scanned = self._depth = 0
+        self._scanned = 0
+        self._depth = 0
         self._is_in_text = False
 
     def feed(self, data: bytes) -> Iterator[bytes]:
@@ -34,7 +35,8 @@ class ObjectSplitter:
                 del pending[: self._end_of(_BETWEEN)]
                 if pending and pending[0] != _OPEN:
                     raise RestError(400, "Each record must be a JSON object, without a list or commas.")
-            at = self._scanned = self._end_of(_TEXT if self._is_in_text else _PLAIN)
+            at = self._end_of(_TEXT if self._is_in_text else _PLAIN)
+            self._scanned = at
             if at >= self._limit:
                 raise RestError(413, f"The record is longer than {self._limit:,} bytes.")
             if at == len(pending) or (mark := pending[at]) not in b'"{}':  # or half of an escape

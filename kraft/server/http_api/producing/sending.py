@@ -57,7 +57,9 @@ async def fixed_partition(topic: CachedTopic, partition: int | None, key: bytes 
 
 async def send(call: RestCall, topic: CachedTopic, record: OutgoingRecord) -> tuple[int, Delivery]:
     """Queue a record behind the caller's earlier records. Returns its partition, and its pending offset."""
-    outbox, partition, key = call.client.producer.outbox, record.partition, record.key
+    outbox = call.client.producer.outbox
+    partition = record.partition
+    key = record.key
     if partition is None:
         partition = await fixed_partition(topic, None, key)
     if partition is None:

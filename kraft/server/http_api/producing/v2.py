@@ -69,7 +69,8 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
     """Serve a request, with or without a partition in its path."""
     if (kind := KINDS.get(call.request.content_type)) is None:
         raise RestError(415, f"Set Content-Type to one of {', '.join(KINDS)}.")
-    body, clock = await _body(call), call.context.clock
+    body = await _body(call)
+    clock = call.context.clock
     topic = await call.client.topic(call.path["topic"], may_create=True)
     usual = int(call.path["partition"]) if "partition" in call.path else None
     partitions = [usual if each.partition is None else each.partition for each in body.records]

@@ -110,7 +110,8 @@ class _Stream:
         self._schemas: dict[tuple[str, SchemaChoice], ChosenSchema] = {}
 
     async def serve(self, stopping: asyncio.Event) -> web.StreamResponse:
-        call, pending = self._call, self._splitter.pending
+        call = self._call
+        pending = self._splitter.pending
         await self._response.prepare(call.request)
         try:
             while True:
@@ -155,7 +156,8 @@ class _Stream:
             await self._pace.pause()
 
     async def _send(self, topic: CachedTopic, record: RecordV3) -> tuple[ProducedV3, Delivery]:
-        context, given = self._call.context, record.timestamp
+        context = self._call.context
+        given = record.timestamp
         check_partition(topic, record.partition_id or 0)
         time_ms = context.clock.wall_ms() if given is None else (given - _EPOCH) // _MILLISECOND
         if not 0 <= time_ms <= _END_MS:
@@ -176,7 +178,8 @@ class _Stream:
         choice = SchemaChoice(*astuple(given)[:-1])
         if given.type is None or given.type in SCHEMA_TYPES:
             if (schema := self._schemas.get((side, choice))) is None:
-                schema = self._schemas[side, choice] = await self._writers.find(self._call, side, choice)
+                schema = await self._writers.find(self._call, side, choice)
+                self._schemas[side, choice] = schema
             (data,) = await self._writers.write(self._call, side, schema, [given.data])
             return data, StoredV3(
                 schema.kind, len(data or b""), schema.subject, schema.schema_id, schema.version
@@ -190,7 +193,9 @@ class _Stream:
         return data, StoredV3(given.type, len(data or b""))
 
     async def _end_round(self) -> None:
-        sent, self._round, self._schemas = self._round, [], {}
+        sent = self._round
+        self._round = []
+        self._schemas = {}
         results = [each if isinstance(each, RestFailure) else await _result(*each) for each in sent]
         self._call.held.close()  # the bytes that schemas have made
         if results:

@@ -113,7 +113,8 @@ class QueueMember:
         """Take from all partitions of these topics, by their priorities."""
         wanted = [(each.name, each.topic_id, len(each.partitions)) for each in topics]
         if wanted != self._subscribed:
-            self._subscribed, ranks = wanted, {each.name: rank_of(each.name) for each in topics}
+            self._subscribed = wanted
+            ranks = {each.name: rank_of(each.name) for each in topics}
             self._member.subscribe(ranks, ranks)
 
     async def take(self, most: int, seconds: float) -> dict[TaskReceipt, Delivery]:

@@ -21,7 +21,8 @@ _NO_LOCK = (ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST)
 
 async def finish_orphan(client: CallerClient, verb: TaskVerb, receipt: TaskReceipt, error: str) -> TaskResult:
     """Acknowledge at the leader, across failovers and without a time limit. Raises one of FAILURES."""
-    cluster, backoff = client.cluster, Backoff()
+    cluster = client.cluster
+    backoff = Backoff()
     purpose = cluster.new_purpose("orphan")
     leader: Leader | None = None
     try:

@@ -143,7 +143,8 @@ class HttpQueues:
             client = held.enter_context(self._clients.of(caller))
             held.enter_context(self._limit.holding(caller.principal, 1))
             member = QueueMember(self._broker.context, client, queue)
-            self._taking[key] = self._by_id[member.member_id] = member
+            self._taking[key] = member
+            self._by_id[member.member_id] = member
             held.callback(self._forget, key, member)
             self._running.start(member.run()).add_done_callback(lambda _: held.close())
         return member
@@ -156,7 +157,8 @@ class HttpQueues:
     async def finish(self, verb: TaskVerb, call: RestCall) -> web.StreamResponse:
         """Serve `accept`, `release`, `reject` or `renew`."""
         body = await call.body(FinishTasks)
-        receipts, task_error = list(map(parse_receipt, body.receipts)), bounded_error(body.error or "")
+        receipts = list(map(parse_receipt, body.receipts))
+        task_error = bounded_error(body.error or "")
         _require_read(call, {each.topic for each in receipts})
         by_member: dict[tuple[int, str], list[TaskReceipt]] = {}
         for each in dict.fromkeys(receipts):
@@ -256,5 +258,7 @@ def _handed_over(taken: dict[TaskReceipt, Delivery], wanted: ShownFormat) -> lis
                 receipt.text(),
             )
         )
-        each.key, each.value, each.headers = None, None, ()
+        each.key = None
+        each.value = None
+        each.headers = ()
     return tasks

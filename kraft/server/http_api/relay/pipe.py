@@ -32,9 +32,13 @@ class PipeEnd(asyncio.Transport):
         self._protocol: asyncio.BufferedProtocol | None = protocol
         self._carrier = carrier
         self._loop = asyncio.get_running_loop()
-        self._unsent, self._unread = bytearray(), bytearray()
-        self._window, self._credit = WINDOW, 0
-        self._is_awake = self._is_reading_paused = self._is_writing_paused = False
+        self._unsent = bytearray()
+        self._unread = bytearray()
+        self._window = WINDOW
+        self._credit = 0
+        self._is_awake = False
+        self._is_reading_paused = False
+        self._is_writing_paused = False
         protocol.connection_made(self)
 
     def received(self, message: bytes | memoryview) -> None:
@@ -70,7 +74,8 @@ class PipeEnd(asyncio.Transport):
                 return
             message = self._credit.to_bytes(_CREDIT_BYTES) + self._unsent[:count]
             del self._unsent[:count]
-            self._window, self._credit = self._window - count, 0
+            self._window = self._window - count
+            self._credit = 0
             self._carrier.send(message)
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
@@ -100,7 +105,8 @@ class PipeEnd(asyncio.Transport):
 
     def abort(self) -> None:
         """End both ends, and drop unread bytes. A client sends its unanswered requests again."""
-        protocol, self._protocol = self._protocol, None
+        protocol = self._protocol
+        self._protocol = None
         if protocol is not None:
             self._unsent.clear()
             self._unread.clear()

@@ -44,7 +44,8 @@ class RelayReceiver:
         if self._end is not None:
             self._end.received(data)
             return
-        channel, caller = self._channel, msgspec.json.decode(data, type=RelayedCaller)
+        channel = self._channel
+        caller = msgspec.json.decode(data, type=RelayedCaller)
         try:
             connection = accept(self._broker, self._callers, caller)
         except ConnectionRefusedError as error:

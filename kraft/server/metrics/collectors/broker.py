@@ -39,7 +39,8 @@ class BrokerCollector:
     def __init__(self, broker: BrokerServer) -> None:
         self._broker = broker
         self._context = broker.context
-        self._shrinks = self._expands = 0
+        self._shrinks = 0
+        self._expands = 0
         self._space: asyncio.Future[dict[str, tuple[int, int]]] | None = None
         self._strays: asyncio.Future[dict[str, list[StrayLog]]] | None = None
         broker.on_published.append(self._count_isr_changes)
@@ -95,7 +96,8 @@ class BrokerCollector:
                 out.add(BrokerMetrics.STRAY_BYTES, sum(each.size for each in strays), path)
 
     async def _directory_states(self, out: Exposition) -> None:
-        states, offline = self._context.log_directories.states, 0
+        states = self._context.log_directories.states
+        offline = 0
         out.add(BrokerMetrics.OFFLINE_LOG_DIRS, len(states.offline))
         out.add(BrokerMetrics.CORDONED_LOG_DIRS, len(states.cordoned))
         out.add(BrokerMetrics.LOG_DIR_MOVES, len(self._context.log_moves))

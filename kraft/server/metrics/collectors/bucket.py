@@ -17,7 +17,8 @@ async def collect_bucket(broker: BrokerServer, out: Exposition) -> None:
     """Add the age of the backup, and the requests to the store."""
     if (service := broker.context.bucket.loaded) is None:
         return
-    access, counters = service.access, service.access.counters
+    access = service.access
+    counters = service.access.counters
     out.add(BucketMetrics.PROBLEMS, len(access.problems) + len(access.damage.entries))
     for verb in ("put", "get", "list", "delete"):
         out.add(BucketMetrics.REQUESTS, counters.requests[verb], verb)
@@ -45,10 +46,12 @@ async def collect_remote_logs(broker: BrokerServer, out: Exposition) -> None:
     """Add the sums of each topic's led partitions."""
     if broker.context.bucket.loaded is None:
         return
-    sizes, lags = Counter[str](), Counter[str]()
+    sizes = Counter[str]()
+    lags = Counter[str]()
     async for chunk in out.chunks(broker.replicas.led()):
         for replica in chunk:
-            remote, is_hosted = replica.log.remote, broker.replicas.by_key(replica.key) is replica
+            remote = replica.log.remote
+            is_hosted = broker.replicas.by_key(replica.key) is replica
             if (
                 remote is not None
                 and is_hosted

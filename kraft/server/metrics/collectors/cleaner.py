@@ -12,7 +12,8 @@ from kraft.server.metrics.exposition import Exposition
 
 async def collect_cleaner(broker: BrokerServer, out: Exposition) -> None:
     """Add the cleaner's latest figures, and the logs that it has given up."""
-    cleaner, context = broker.cleaner, broker.context
+    cleaner = broker.cleaner
+    context = broker.context
     out.add(CleanerMetrics.DIRTIEST, int(100 * cleaner.dirtiest_ratio))
     out.add(CleanerMetrics.SINCE_RUN, round(1000 * (context.clock.monotonic() - cleaner.last_search)))
     out.add(CleanerMetrics.CLEAN_TIME, int(cleaner.last_seconds))

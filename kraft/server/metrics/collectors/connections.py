@@ -33,7 +33,8 @@ class ConnectionCollector:
         by_library: Counter[tuple[str, str, str]] = Counter()
         async for chunk in out.chunks(tuple(self._listeners.connections)):
             for connection in chunk:
-                (name, version), listener = connection.session.software, connection.session.listener
+                (name, version) = connection.session.software
+                listener = connection.session.listener
                 by_listener[listener] += 1
                 by_library[name[:LONGEST_LIBRARY], version[:LONGEST_LIBRARY], listener] += 1
         for listener, count in by_listener.items():
@@ -44,7 +45,8 @@ class ConnectionCollector:
             self._add_changes(listener, out)
 
     def _add_changes(self, listener: str, out: Exposition) -> None:
-        counts, now = self._listeners.counts, self._context.clock.monotonic()
+        counts = self._listeners.counts
+        now = self._context.clock.monotonic()
         for total, rate, count in (
             (ConnectionMetrics.CREATED, ConnectionMetrics.CREATION_RATE, counts.opened[listener]),
             (ConnectionMetrics.CLOSED, ConnectionMetrics.CLOSE_RATE, counts.closed(listener)),

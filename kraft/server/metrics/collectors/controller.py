@@ -36,7 +36,9 @@ class ControllerCollector:
         out.add(ControllerMetrics.ACTIVE_BROKERS, len(image.brokers) - fenced)
         out.add(ControllerMetrics.FENCED_BROKERS, fenced)
         out.add(ControllerMetrics.TOPICS, len(image.topics))
-        partitions = offline = imbalance = 0
+        partitions = 0
+        offline = 0
+        imbalance = 0
         async for chunk in out.chunks(chain.from_iterable(topic.partitions for topic in image.topics)):
             partitions += len(chunk)
             for partition in chunk:
@@ -98,6 +100,8 @@ async def collect_cluster(service: ControllerService, out: Exposition) -> None:
 
 def _partition_row(entry: PartitionEntry) -> SeriesRow:
     topic, index, partition = entry
-    leader, replicas, in_sync = partition.leader, len(partition.replicas), len(partition.isr)
+    leader = partition.leader
+    replicas = len(partition.replicas)
+    in_sync = len(partition.isr)
     values = (leader, int(leader == partition.preferred_leader), replicas, in_sync, int(in_sync < replicas))
     return f'topic="{topic.name}",partition="{index}"', values

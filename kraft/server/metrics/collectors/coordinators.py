@@ -42,7 +42,8 @@ async def collect_coordinators(broker: BrokerServer, out: Exposition) -> None:
 
 async def collect_group_counts(broker: BrokerServer, out: Exposition) -> None:
     """Count the groups of the classic protocol, by their states."""
-    runtime, states = broker.groups.runtime, Counter[type]()
+    runtime = broker.groups.runtime
+    states = Counter[type]()
     for index in runtime.indices():
         if (shard := runtime.shard(index)) is not None:
             async for chunk in out.chunks(tuple(shard.classic.groups.values())):

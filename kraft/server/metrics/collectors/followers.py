@@ -19,7 +19,8 @@ class _FetchRate:
     """The fetches per second from one leader, through the restarts of the session that counts them."""
 
     def __init__(self) -> None:
-        self._total = self._in_session = 0
+        self._total = 0
+        self._in_session = 0
         self._rate = RecentRatio()
 
     def read(self, in_session: int, now: float) -> float | None:
@@ -36,7 +37,8 @@ class FollowerCollector:
         self._rates: dict[int, _FetchRate] = {}
 
     async def __call__(self, out: Exposition) -> None:
-        fetchers, now = self._broker.replicas.fetchers, self._broker.context.clock.monotonic()
+        fetchers = self._broker.replicas.fetchers
+        now = self._broker.context.clock.monotonic()
         busy = {leader: each.fetches_in_session for leader, each in fetchers.items() if each.partitions}
         self._rates = {leader: self._rates.get(leader) or _FetchRate() for leader in busy}
         rates = [self._rates[leader].read(count, now) for leader, count in busy.items()]
@@ -55,7 +57,8 @@ class FollowerCollector:
                     image = replicas.topics.partition(replica.topic, replica.index)
                     if image is not None and replicas.local_id not in image.isr:
                         behind[role.leader_id].append(replica.key)
-        ranges, largest = await self._broker.high_watermarks.ask_each(behind), 0
+        ranges = await self._broker.high_watermarks.ask_each(behind)
+        largest = 0
         async for keys in out.chunks(key for each in behind.values() for key in each):
             for key in keys:
                 if (at_leader := ranges.get(key)) is None:

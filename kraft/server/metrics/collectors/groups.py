@@ -94,12 +94,14 @@ async def _read_group(
         out.dropped += 1 + sum(2 + len(_OF_PARTITION) * len(each) for each in by_topic)
         return []
     group = shard.consumer.groups.get(group_id) or shard.classic.groups.get(group_id)
-    labels, found = label("consumergroup", group_id), []
+    labels = label("consumergroup", group_id)
+    found = []
     await out.add_rows([GroupMetrics.MEMBERS], [(labels, [0 if group is None else len(group.members)])])
     for name, partitions in dict(shard.offsets.by_topic(group_id)).items():
         if (topic := topics.get(name)) is None:
             continue
-        ids, count = (topic.topic_id.bytes, NO_TOPIC_ID), len(topic.partitions)
+        ids = (topic.topic_id.bytes, NO_TOPIC_ID)
+        count = len(topic.partitions)
         offsets = {
             index: each.offset
             for index, each in partitions.items()

@@ -13,7 +13,9 @@ async def collect_iceberg(broker: BrokerServer, out: Exposition) -> None:
         return
     async for tables in out.chunks([table for table in service.tables.by_id.values() if table.is_enabled]):
         for table in tables:
-            topic, record, own_id = table.topic, table.record, broker.context.node_id
+            topic = table.topic
+            record = table.record
+            own_id = broker.context.node_id
             led = (index for index, partition in enumerate(topic.partitions) if partition.leader == own_id)
             replicas = [it for index in led if (it := broker.replicas.by_key((topic.topic_id.bytes, index)))]
             lags = (

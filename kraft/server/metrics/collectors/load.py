@@ -34,7 +34,8 @@ class SchedulerCollector:
 
 async def collect_broker_load(broker: BrokerServer, out: Exposition) -> None:
     """Add the series that only brokers have."""
-    load, budget = broker.context.load.describe(broker.context.clock.monotonic()), broker.listeners.budget
+    load = broker.context.load.describe(broker.context.clock.monotonic())
+    budget = broker.listeners.budget
     out.add(LoadMetrics.OVERLOADED, load.loop is not None and load.loop.is_overloaded)
     out.add(LoadMetrics.CLEANER_BACKLOG, load.cleaner_backlog_bytes)
     out.add(LoadMetrics.MEMORY_LIMIT, budget.limit)

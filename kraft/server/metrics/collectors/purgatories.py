@@ -20,7 +20,8 @@ async def collect_purgatories(broker: BrokerServer, out: Exposition) -> None:
             watchers.update(replica.watchers)
     async for sessions in out.chunks(broker.fetch_sessions.sessions()):
         watchers.update(each.quiet.waiting for each in sessions if each.quiet is not None)
-    fetches = fetch_entries = 0
+    fetches = 0
+    fetch_entries = 0
     async for chunk in out.chunks(watchers):
         for requests, partitions in map(waiting_fetches, chunk):
             fetches += requests

@@ -83,7 +83,8 @@ def _values(tasks: PartitionTasks) -> dict[MetricSpec, float | None]:
 
 
 async def _add_dead_letters(broker: BrokerServer, groups: Mapping[str, int], out: Exposition) -> None:
-    image, topics = broker.metadata.image, {}
+    image = broker.metadata.image
+    topics = {}
     async for chunk in out.chunks(groups):
         for group_id in chunk:
             name = share_settings(

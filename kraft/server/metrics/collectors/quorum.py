@@ -26,8 +26,12 @@ class VoterCollector:
         self._bytes: Counter[SentOrReceived] = Counter()
         self._offset = member.service.image.offset
         self._leadership = member.service.leadership
-        self._appended = self._fetched = self._elections = 0
-        self._append_rate, self._fetch_rate, self._latency = RecentRatio(), RecentRatio(), RecentRatio()
+        self._appended = 0
+        self._fetched = 0
+        self._elections = 0
+        self._append_rate = RecentRatio()
+        self._fetch_rate = RecentRatio()
+        self._latency = RecentRatio()
         self._leaderless_since: float | None = None
         self._election_times: deque[tuple[float, float]] = deque(maxlen=100)
         """The end and the seconds of the latest times without a known leader."""
@@ -41,7 +45,8 @@ class VoterCollector:
 
     def _count_changes(self) -> None:
         service = self._member.service
-        records, self._offset = service.image.offset - self._offset, service.image.offset
+        records = service.image.offset - self._offset
+        self._offset = service.image.offset
         if service.active:
             self._appended += records
         else:
@@ -58,12 +63,15 @@ class VoterCollector:
 
     def _longest_election(self, now: float) -> float:
         """Milliseconds, over two windows or since the previous scrape."""
-        since, self._scraped_at = min(now - 2 * WINDOW, self._scraped_at), now
+        since = min(now - 2 * WINDOW, self._scraped_at)
+        self._scraped_at = now
         return max((took * 1000 for ended, took in self._election_times if ended >= since), default=math.nan)
 
     async def __call__(self, out: Exposition) -> None:
-        driver, links = self._member.driver, self._member.links
-        status, vote = driver.status(), driver.log.getVotedForNodeId()
+        driver = self._member.driver
+        links = self._member.links
+        status = driver.status()
+        vote = driver.log.getVotedForNodeId()
         states = {status.node_id: "leader", None: "unattached"}
         state = states.get(status.leader_id, "follower") if driver.is_voter else "observer"
         out.add(NodeMetrics.RAFT_STATE, 1, state)
@@ -87,7 +95,8 @@ class VoterCollector:
         out.add(QuorumMetrics.SENT_BYTES, self._bytes["sent"])
         out.add(QuorumMetrics.RECEIVED, self._messages["received"])
         out.add(QuorumMetrics.RECEIVED_BYTES, self._bytes["received"])
-        now, commits = time.monotonic(), self._member.service.commit_times
+        now = time.monotonic()
+        commits = self._member.service.commit_times
         out.add(QuorumMetrics.ELECTION_TIME, self._longest_election(now))
         out.add(QuorumMetrics.APPEND_RATE, self._append_rate.per_second(self._appended, now))
         out.add(NodeMetrics.RAFT_FETCH_RATE, self._fetch_rate.per_second(self._fetched, now))
@@ -104,7 +113,8 @@ class ObserverCollector:
         self._fetch_rate = RecentRatio()
 
     async def __call__(self, out: Exposition) -> None:
-        controller, offset = self._broker.controller, self._broker.metadata.image.offset
+        controller = self._broker.controller
+        offset = self._broker.metadata.image.offset
         is_reached = any(
             peer.connected and peer.peer_id == controller.leader_id for peer in controller.peers.values()
         )

@@ -12,7 +12,12 @@ from replication.replicas import Replicas
 
 async def collect_replica_totals(replicas: Replicas, out: Exposition) -> None:
     """Count the replicas, their producer ids, and the led partitions in each state."""
-    leaders = under_replicated = under_min_isr = at_min_isr = reassigning = producer_ids = 0
+    leaders = 0
+    under_replicated = 0
+    under_min_isr = 0
+    at_min_isr = 0
+    reassigning = 0
+    producer_ids = 0
     async for chunk in out.chunks(replicas):
         topics = replicas.topics
         for replica in chunk:
@@ -50,7 +55,8 @@ async def collect_partitions(replicas: Replicas, out: Exposition) -> None:
         for replica in chunk:
             if replicas.by_key(replica.key) is not replica:
                 continue  # deleted during the scrape
-            log, labels = replica.log, f'topic="{replica.topic}",partition="{replica.index}"'
+            log = replica.log
+            labels = f'topic="{replica.topic}",partition="{replica.index}"'
             logs.append((labels, (log.size, log.segment_count, log.start_offset, log.end_offset)))
             if isinstance(replica.role, LeaderRole):
                 leaders.append((labels, _leader_values(replica, replica.role, replicas.topics)))

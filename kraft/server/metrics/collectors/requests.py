@@ -58,7 +58,9 @@ class _TimedRequest(msgspec.Struct):
         are then too many: thousands of waiting fetches would fill the sample again and again.
         """
         if self.stride >= self.times.stride:
-            began, handled, finished = self.began, self.handled, self.finished
+            began = self.began
+            handled = self.handled
+            finished = self.finished
             total = self.queued + sent - began
             self.times.add(
                 (total, self.queued, handled - began, finished - handled, written - finished, sent - written)
@@ -76,13 +78,17 @@ class _Meter:
 
     def handle(self, request: Request) -> Sequence[ResponsePart] | None:
         """Count each request, and time every `stride`-th request."""
-        self.count = count = self.count + 1
+        count = self.count + 1
+        self.count = count
         if count % self._times.stride:
             return self._handler(request)
-        connection, times = request.connection, self._times
-        earlier, began = connection.last_deferred(), self._now()
+        connection = request.connection
+        times = self._times
+        earlier = connection.last_deferred()
+        began = self._now()
         response = self._handler(request)
-        slot, handled = connection.last_deferred(), self._now()
+        slot = connection.last_deferred()
+        handled = self._now()
         queued = connection.lane.waited(began)
         timed = _TimedRequest(times, times.stride, self._now, queued, began, handled, handled)
         if response is None and slot is earlier and request.header.api_key == ApiKey.PRODUCE:  # acks=0
@@ -108,7 +114,8 @@ class RequestCollector:
         broker.dispatcher.inspect_response = ResponseErrors(self._errors).count
 
     def _wrap(self, api: Api, version: int, handler: FrameHandler) -> FrameHandler:
-        meter = self._meters[api, version] = _Meter(handler, self._times[api], self._now)
+        meter = _Meter(handler, self._times[api], self._now)
+        self._meters[api, version] = meter
         return meter.handle
 
     async def __call__(self, out: Exposition) -> None:

@@ -146,7 +146,8 @@ class Elections:
         Voters notice a leader's death at different times, and one that has not noticed it refuses. Its own
         request shows that it has noticed since. This node then gives way, or asks again if its log is better.
         """
-        raft, was_refused = self._raft, self._pre_vote.was_refused_by(peer)
+        raft = self._raft
+        was_refused = self._pre_vote.was_refused_by(peer)
         has_just_asked = self._pre_vote.is_open and now - self._requested_at < self._config.link_grace_max
         own = PreVoteState(
             node_id=self._config.node_id,

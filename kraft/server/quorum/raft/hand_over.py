@@ -75,7 +75,8 @@ class HandOver:
 
     def advance(self, now: float) -> None:
         """Ask a successor or end the hand-over, if either is due. Call this after each event."""
-        raft, transfer = self._raft, self._transfer
+        raft = self._raft
+        transfer = self._transfer
         if transfer is None:
             return
         linked = self._links.connected()
@@ -93,7 +94,8 @@ class HandOver:
 
     def end(self) -> None:
         """End the hand-over in progress, if any."""
-        transfer, self._transfer = self._transfer, None
+        transfer = self._transfer
+        self._transfer = None
         if transfer is not None:
             for ended in transfer.waiting:
                 self._later(ended)

@@ -46,8 +46,10 @@ class QuorumHeartbeats:
 
     def handle(self, peer: int, message: RaftMessage, now: float) -> bool:
         """Handle a message that only renews a deadline. Returns False, without effect, for other messages."""
-        raft, journal = self._raft, self._journal
-        last, term = journal.last_index, raft.term
+        raft = self._raft
+        journal = self._journal
+        last = journal.last_index
+        term = raft.term
         if raft.last_applied != last or journal.written != journal.synced:
             return False
         reply = {
@@ -71,7 +73,8 @@ class QuorumHeartbeats:
                 "entries": [],
             }
             if PREVIOUS_DIGEST in message:
-                own, theirs = journal.digest_at(last), message[PREVIOUS_DIGEST]
+                own = journal.digest_at(last)
+                theirs = message[PREVIOUS_DIGEST]
                 heartbeat[PREVIOUS_DIGEST] = theirs if None in (own, theirs) else own
             if message != heartbeat or not self._elections.renew_leader(peer, now):
                 return False

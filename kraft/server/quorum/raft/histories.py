@@ -33,7 +33,8 @@ class Histories:
 
     def admits(self, peer: int, theirs: CommittedEntry) -> bool:
         """Whether a message with this commitment is handled. Raises RevertedError."""
-        raft, journal = self._raft, self._journal
+        raft = self._raft
+        journal = self._journal
         if not guard.lacks(journal, theirs):
             return True
         own = own_commitment(journal, raft.commit_index, self._members)

@@ -173,13 +173,17 @@ def _entries(value: object, parsed: RaftMessage) -> list[Entry]:
     if not isinstance(value, list | tuple):
         raise MalformedMessageError("entries is not a list")
     entries: list[Entry] = []
-    index, term, size = parsed["prevLogIdx"], parsed["prevLogTerm"], 0
+    index = parsed["prevLogIdx"]
+    term = parsed["prevLogTerm"]
+    size = 0
     for item in value:
         match item:
             case [bytes() as command, int() as at, int() as in_term] if (
                 at == index + 1 and term <= in_term <= parsed["term"] and command[:1] in _KINDS
             ):
-                index, term, size = at, in_term, size + len(command)
+                index = at
+                term = in_term
+                size = size + len(command)
                 entries.append((command, at, in_term))
             case _:
                 raise MalformedMessageError(f"entry after index {index}")

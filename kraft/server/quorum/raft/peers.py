@@ -54,8 +54,10 @@ class RaftPeers:
 
     def regroup(self) -> None:
         """Apply a change of the log's voters, of the contacts or of the addresses."""
-        members, raft = self._members, self._raft
-        voters, members.voters = members.voters, self._identity.voters
+        members = self._members
+        raft = self._raft
+        voters = members.voters
+        members.voters = self._identity.voters
         if voters != members.voters:
             self._elections.voters_changed()
         members.update()
@@ -70,7 +72,8 @@ class RaftPeers:
 
         Raises MalformedMessageError and SupersededError.
         """
-        identity, introduction = self._identity, envelope.introduction
+        identity = self._identity
+        introduction = envelope.introduction
         if introduction is None and self._members.is_fixed and not self._members.contacts:
             return True  # a static quorum at work
         generation, member = (0, None) if introduction is None else parse_introduction(peer, introduction)
@@ -102,7 +105,8 @@ class RaftPeers:
         return True
 
     def _meet(self, member: Voter, introduction: object, kind: str, now: float) -> bool:
-        peer, members = member.node_id, self._members
+        peer = member.node_id
+        members = self._members
         known = members.contacts.get(peer)
         if not members.meet(member, introduction, now, is_urgent=kind != "hello"):
             return False
@@ -165,7 +169,8 @@ class RaftPeers:
         return [self._status(self._members.contacts[peer].member, now) for peer in self._members.learners]
 
     def _status(self, member: Voter, now: float) -> VoterStatus:
-        peer, raft = member.node_id, self._raft
+        peer = member.node_id
+        raft = self._raft
         contact = self._members.contacts.get(peer)
         is_linked = peer in self._links.connected()
         is_live = self.is_live(peer, now)

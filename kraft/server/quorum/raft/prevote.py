@@ -26,7 +26,8 @@ class PreVote:
     def begin(self, own_id: int) -> int:
         """Open a round that includes this node's own vote, and return its number."""
         self._round += 1
-        self._granted, self._refused = {own_id}, set()
+        self._granted = {own_id}
+        self._refused = set()
         return self._round
 
     def abandon(self) -> None:
@@ -84,7 +85,8 @@ def would_vote(own: PreVoteState, candidate: int, term: int, last_log_term: int,
         return False
     if own.follows is not None and own.follows != candidate:
         return False
-    log, own_log = (last_log_term, last_log_index), (own.last_log_term, own.last_log_index)
+    log = (last_log_term, last_log_index)
+    own_log = (own.last_log_term, own.last_log_index)
     if own.is_prospective and log == own_log and candidate < own.node_id:
         return False
     return log >= own_log

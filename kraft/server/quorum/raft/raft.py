@@ -20,7 +20,9 @@ from kraft.server.quorum.storage.journal import Journal
 from kraft.server.quorum.storage.snapshots import OutgoingSnapshots
 from logstore.invariants import violated
 
-_FOLLOWER, _CANDIDATE, _LEADER = 0, 1, 2
+_FOLLOWER = 0
+_CANDIDATE = 1
+_LEADER = 2
 
 
 class RaftNode(Node):  # type: ignore[misc]  # pysyncobj has no types
@@ -124,7 +126,8 @@ class Raft(SyncObj):  # type: ignore[misc]
             violated("a committed entry is durable on a majority", index=index, term=self.term, ends=ends)
 
     def _SyncObj__setCurrentTerm(self, term: int, voted_for: int | None) -> None:  # noqa: N802
-        known, vote = self._journal.getCurrentTerm(), self._journal.getVotedForNodeId()
+        known = self._journal.getCurrentTerm()
+        vote = self._journal.getVotedForNodeId()
         if term < known:
             violated("the term never falls", term=known, new_term=term)
         if term == known and vote is not None and voted_for != vote:
@@ -168,7 +171,8 @@ class Raft(SyncObj):  # type: ignore[misc]
                 self._send_missing_entries(node, last)
 
     def _send_missing_entries(self, node: RaftNode, last: int) -> None:
-        next_indexes, journal = self._SyncObj__raftNextIndex, self._journal
+        next_indexes = self._SyncObj__raftNextIndex
+        journal = self._journal
         while next_indexes[node] <= journal.first_index:
             piece = self._snapshots.next_piece(node)
             if not self._send(node, {"serialized": piece}) or piece is None:
@@ -289,7 +293,8 @@ class Raft(SyncObj):  # type: ignore[misc]
         for node in others:
             for by_node in self._progress:
                 by_node.setdefault(node, 0)
-        self._counted, self._SyncObj__otherNodes = counted, others
+        self._counted = counted
+        self._SyncObj__otherNodes = others
         return left
 
     @property
@@ -370,7 +375,8 @@ class Raft(SyncObj):  # type: ignore[misc]
 
         Returns False, without effect, for any other peer, or if `tick` has a deadline to handle.
         """
-        node, times = self._by_id.get(peer), self._SyncObj__lastResponseTime
+        node = self._by_id.get(peer)
+        times = self._SyncObj__lastResponseTime
         silent_since = now - self._config.check_quorum_timeout
         if (
             self._SyncObj__raftMatchIndex.get(node) != last_index

@@ -95,7 +95,8 @@ class Reception:
         return True
 
     def _snapshot_piece(self, peer: int, message: RaftMessage, now: float) -> None:
-        raft, piece = self._raft, message.get("serialized")
+        raft = self._raft
+        piece = message.get("serialized")
         self._elections.note_leader_contact(now)
         raft.receive(self._transport, peer, guard.as_bare_heartbeat(message, raft.commit_index))
         if piece is None or self._compaction.installs:
@@ -187,7 +188,8 @@ class Reception:
     # Elections.
 
     def _vote(self, incoming: Incoming) -> bool:
-        peer, message = incoming.peer, incoming.message
+        peer = incoming.peer
+        message = incoming.message
         raft = self._raft
         if self._votes[0] != raft.term:
             self._votes = (raft.term, set())

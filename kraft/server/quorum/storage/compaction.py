@@ -105,8 +105,10 @@ class RaftLogCompaction:
 
     def start(self, raft: Raft, transport: GuardedTransport) -> None:
         """Deliver the stored snapshot. Raft sends this object's snapshots, and this object advances Raft."""
-        self._raft, self._transport = raft, transport
-        snapshot, self._store.snapshot = self._store.snapshot, None
+        self._raft = raft
+        self._transport = transport
+        snapshot = self._store.snapshot
+        self._store.snapshot = None
         if snapshot is not None:
             self.outgoing.newest = snapshot.id
             self._moved_to(snapshot)
@@ -162,7 +164,8 @@ class RaftLogCompaction:
             return Job(work, partial(self._install, received, received.replace_state))
         if self._taken is not None:
             self._busy = True
-            taken, self._taken = self._taken, None
+            taken = self._taken
+            self._taken = None
             return Job(partial(self._store.publish, taken), partial(self._published, taken.id))
         return self._begin_if_due()
 
@@ -176,7 +179,8 @@ class RaftLogCompaction:
         if not due or last_applied <= self._journal.first_index:
             return None
         self._busy = True
-        self._records = self._bytes = 0
+        self._records = 0
+        self._bytes = 0
         entries = (self._journal.entry(last_applied - 1), self._journal.entry(last_applied))
         voters = self._journal.voters_at(last_applied)
         taking = _Taking(entries, self.next_offset, self._listener.take_snapshot(), voters)
@@ -201,11 +205,13 @@ class RaftLogCompaction:
         raft = self._raft
         self._busy = False
         self._received = None
-        snapshot, index = received.snapshot, received.snapshot.id.last_index
+        snapshot = received.snapshot
+        index = received.snapshot.id.last_index
         if guard.admit_snapshot(self._journal, raft.commit_index, index, snapshot.id.last_term):
             self._counters.snapshots_installed += 1
             self._taken = None  # the local snapshot is older
-            self._records = self._bytes = 0
+            self._records = 0
+            self._bytes = 0
             raft.install(index)
             self._journal.install(snapshot)
             self.outgoing.newest = snapshot.id

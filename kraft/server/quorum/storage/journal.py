@@ -203,7 +203,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         return self._digests[index - self.first_index]
 
     def _add_digests(self) -> None:
-        entries, digests = self._entries, self._digests
+        entries = self._entries
+        digests = self._digests
         for position in range(len(digests), len(entries)):
             command, _, term = entries[position]
             before = digests[-1] if position else None
@@ -244,7 +245,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
 
     def install(self, snapshot: Snapshot) -> None:
         """Replace everything by the last two entries of a snapshot that is durable already."""
-        self._entries, self._digests = list(snapshot.entries), []
+        self._entries = list(snapshot.entries)
+        self._digests = []
         self._add_digests()
         self._find_voters(snapshot)
         self.synced_index = snapshot.id.last_index
@@ -255,7 +257,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         """Drop the entries before `index`, which a durable snapshot covers."""
         count = index - self.first_index
         if count > 0:
-            self._entries, self._digests = self._entries[count:], self._digests[count:]
+            self._entries = self._entries[count:]
+            self._digests = self._digests[count:]
             while len(self._voter_sets) > 1 and self._voter_sets[1][0] <= index:
                 del self._voter_sets[0]
             self._note(Discard(index))
@@ -273,7 +276,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
 
     def take(self) -> list[JournalChange]:
         """Take the unwritten changes. Call `mark_synced` before the next `take`."""
-        changes, self._changes = self._changes, []
+        changes = self._changes
+        self._changes = []
         self._flight = self.written
         self._writing_index = self.last_index
         return changes

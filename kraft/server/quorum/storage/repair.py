@@ -114,7 +114,8 @@ def _repair(
     storage: Storage, directory: str, findings: IntactContents, node_id: int, rng: Random
 ) -> JournalRepair:
     identity = findings.identity or QuorumIdentity((), None)
-    seat, vote = identity.seat, findings.vote
+    seat = identity.seat
+    vote = findings.vote
     term = findings.entries[-1][2] if findings.entries else 0
     if seat is not None and seat.is_only_voter:
         if not findings.is_complete:
@@ -135,7 +136,8 @@ def replace_files(storage: Storage, directory: str, contents: QuorumContents) ->
     2. Rename the earlier journal. After a stop here, the next start continues with step 3.
     3. Move the new journal into place.
     """
-    staging, path = f"{directory}/{_STAGING}", f"{directory}/{LOG_DIRECTORY}"
+    staging = f"{directory}/{_STAGING}"
+    path = f"{directory}/{LOG_DIRECTORY}"
     storage.remove_directory(staging)
     _write(storage, staging, contents)
     aside = None
@@ -165,7 +167,8 @@ def _write(storage: Storage, directory: str, contents: QuorumContents) -> None:
 
 def _finish_replacement(storage: Storage, directory: str) -> None:
     """Complete or undo a `replace_files` that was interrupted."""
-    staging, path = f"{directory}/{_STAGING}", f"{directory}/{LOG_DIRECTORY}"
+    staging = f"{directory}/{_STAGING}"
+    path = f"{directory}/{LOG_DIRECTORY}"
     if not storage.exists(staging):
         return
     if storage.exists(f"{staging}/{LOG_DIRECTORY}") and not storage.exists(path):

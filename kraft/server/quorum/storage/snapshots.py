@@ -26,7 +26,8 @@ _BODY = Struct(">QQQQII")
 """Last index, last term, term before, next offset, sizes of the last two commands."""
 _VOTERS_SIZE = Struct(">I")
 """In version 2, the voters and their size precede the state."""
-_FIXED, _DYNAMIC = 1, 2
+_FIXED = 1
+_DYNAMIC = 2
 """The versions. A static quorum writes version 1, which earlier releases read."""
 _SUFFIX = ".checkpoint"
 _KEPT = 2
@@ -67,10 +68,12 @@ def encode(snapshot: Snapshot) -> bytes:
     """Encode a snapshot file. This module's constants define the layout."""
     (before, _, term_before), (command, index, term) = snapshot.entries
     head = _BODY.pack(index, term, term_before, snapshot.next_offset, len(before), len(command))
-    version, voters = _FIXED, b""
+    version = _FIXED
+    voters = b""
     if snapshot.voters is not None:
         encoded = encode_voters(snapshot.voters)
-        version, voters = _DYNAMIC, _VOTERS_SIZE.pack(len(encoded)) + encoded
+        version = _DYNAMIC
+        voters = _VOTERS_SIZE.pack(len(encoded)) + encoded
     body = b"".join((head, before, command, voters, snapshot.state))
     return _HEAD.pack(_MAGIC, version, crc32c(body)) + body
 
@@ -86,7 +89,8 @@ def decode(data: bytes) -> Snapshot:
         raise CorruptMetadataSnapshotError("the checksum does not match")
     index, term, term_before, next_offset, before_size, size = _BODY.unpack_from(data, _HEAD.size)
     commands_at = _HEAD.size + _BODY.size
-    command_at, state_at = commands_at + before_size, commands_at + before_size + size
+    command_at = commands_at + before_size
+    state_at = commands_at + before_size + size
     if state_at > len(data) or index < 2 or term < term_before:
         raise CorruptMetadataSnapshotError("impossible sizes or positions")
     before = (data[commands_at:command_at], index - 1, term_before)
@@ -169,7 +173,9 @@ class IncomingSnapshot:
         """Add a piece from `peer`. Returns the snapshot once it is complete, else None."""
         of = (peer, piece.last_index, piece.last_term)
         if piece.first:
-            self._pieces, self._size, self._of = [], 0, of
+            self._pieces = []
+            self._size = 0
+            self._of = of
         size = self._size + len(piece.data)
         if self._of != of or piece.position != self._size or size > self._limit:
             self.clear()
@@ -184,7 +190,9 @@ class IncomingSnapshot:
 
     def clear(self) -> None:
         """Discard the received pieces."""
-        self._pieces, self._size, self._of = [], 0, None
+        self._pieces = []
+        self._size = 0
+        self._of = None
 
 
 class SnapshotReader(Protocol):

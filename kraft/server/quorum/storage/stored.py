@@ -194,7 +194,9 @@ class QuorumStore:
             # No power loss needs this sync: the entries are synced, and the call only writes the mark.
             self._sync()
         self._storage.write_text_atomically(f"{self.directory}/{STATE_FILE}", encode_state(vote, identity))
-        is_news, self.vote, self.identity = identity != self.identity, vote, identity
+        is_news = identity != self.identity
+        self.vote = vote
+        self.identity = identity
         if is_news:
             self._keep_member_file()
 

@@ -31,6 +31,7 @@ def _choose_replay_folder() -> None:
     The library's default is /var/tmp, which a container may not write. In a log directory, a full disk would
     lock out the administrator who comes to delete records.
     """
-    folder = os.environ["KRB5RCACHEDIR"] = os.environ.get("KRB5RCACHEDIR") or tempfile.gettempdir()
+    folder = os.environ.get("KRB5RCACHEDIR") or tempfile.gettempdir()
+    os.environ["KRB5RCACHEDIR"] = folder
     if not os.path.isdir(folder) or not os.access(folder, os.W_OK):
         raise ValueError(f"cannot write the replay cache in {folder}. Set KRB5RCACHEDIR to another folder")

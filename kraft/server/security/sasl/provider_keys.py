@@ -47,7 +47,8 @@ class ProviderKeys:
         self._keys: list[PublicKey] = []
         self._failure: str | None = _NOT_READ
         self._wanted = asyncio.Event()
-        self._begun = self._ended = 0
+        self._begun = 0
+        self._ended = 0
         """Counts of readings."""
         self._reading_ends = asyncio.Event()
 
@@ -132,7 +133,8 @@ class ProviderKeys:
         A machine's proxy may be meant for other programs, so its failure leads to a direct connection.
         """
         trust = await asyncio.to_thread(_trust, self.source) if urlsplit(url).scheme == "https" else True
-        proxy, of_proxy = None, ""
+        proxy = None
+        of_proxy = ""
         try:
             if proxy := proxy_for(url, os.environ):
                 return await _download(url, trust, proxy)

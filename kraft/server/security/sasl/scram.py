@@ -56,7 +56,8 @@ class Scram:
 
     def respond(self, message: bytes) -> Step:
         """See `Mechanism`."""
-        challenged, self._challenged = self._challenged, None
+        challenged = self._challenged
+        self._challenged = None
         try:
             if challenged is None:
                 return self._challenge(parse_first(message))

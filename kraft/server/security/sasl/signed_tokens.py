@@ -75,7 +75,8 @@ def parse_key_set(data: bytes) -> list[PublicKey]:
 
 
 def _public_key(described: dict[str, Any]) -> PublicKey | None:
-    kind, key_id = described.get("crv", described.get("kty")), described.get("kid")
+    kind = described.get("crv", described.get("kty"))
+    key_id = described.get("kid")
     algorithms = tuple(each for each in _ALGORITHMS.get(str(kind), ()) if described.get("alg", each) == each)
     if not algorithms or described.get("use", "sig") != "sig" or not isinstance(key_id, str | None):
         return None

@@ -62,7 +62,8 @@ def _has_issued(authority: bytes, certificate: bytes) -> bool:
 
 def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str | None) -> None:
     """Run a handshake without a connection. Raises SSLError, or ValueError for an invalid `host`."""
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     calling = client.wrap_bio(to_client, to_server, server_hostname=host)
     serving = server.wrap_bio(to_server, to_client, server_side=True)
     for side in (calling, serving) * 3:  # three round trips complete a handshake of any version

@@ -9,7 +9,8 @@ from kraft.server.security.tls.contexts import ListenerTls, load, read_files
 from kraft.server.security.tls.node_tls import check_validity
 from kraft.server.security.tls.settings import TlsError, TlsSettings
 
-_KEY_FILE, _KEY_TEXT = "ssl.keystore.location", "ssl.keystore.key"
+_KEY_FILE = "ssl.keystore.location"
+_KEY_TEXT = "ssl.keystore.key"
 _ADVICE: Final = "Set {}=true in the configuration file, or replace the key store's file"
 
 
@@ -22,7 +23,8 @@ def check_change(settings: TlsSettings, current: ListenerTls | None) -> None:
     check_validity(loaded, current)
     if current is None:
         return
-    old, new = current.certificates[0], loaded.certificates[0]
+    old = current.certificates[0]
+    new = loaded.certificates[0]
     key = _KEY_FILE if settings[_KEY_FILE] else _KEY_TEXT
     for allowance, problem in (
         ("ssl.allow.dn.changes", old.subject.lower() != new.subject.lower() and f"is not for {old.subject}"),

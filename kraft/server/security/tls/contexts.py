@@ -18,12 +18,11 @@ from kraft.server.security.tls.names import has_dsa_key, hosts_of, subject_of
 from kraft.server.security.tls.settings import TlsSettings
 from kraft.server.security.tls.suites import restrict
 
-_KEY_FILE, _KEY_TEXT, _CHAIN_TEXT = (
-    "ssl.keystore.location",
-    "ssl.keystore.key",
-    "ssl.keystore.certificate.chain",
-)
-_TRUST_FILE, _TRUST_TEXT = "ssl.truststore.location", "ssl.truststore.certificates"
+_KEY_FILE = "ssl.keystore.location"
+_KEY_TEXT = "ssl.keystore.key"
+_CHAIN_TEXT = "ssl.keystore.certificate.chain"
+_TRUST_FILE = "ssl.truststore.location"
+_TRUST_TEXT = "ssl.truststore.certificates"
 _RULES: Final = "ssl.principal.mapping.rules"
 _CLIENT_AUTH: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL}
 
@@ -64,7 +63,8 @@ def read_files(settings: TlsSettings) -> dict[str, bytes]:
 
 def load(settings: TlsSettings, files: Mapping[str, bytes]) -> ListenerTls:
     """Build a listener's contexts from the result of `read_files`. Raises TlsError."""
-    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     server.verify_mode = _CLIENT_AUTH.get(settings["ssl.client.auth"].lower(), ssl.CERT_NONE)
     # Each connection proves its certificate anew. A client that closes with an unread ticket also resets the
     # connection, which loses its last requests.

@@ -99,7 +99,8 @@ def _each_escaped(blanks: str) -> str:
 
 
 def _dotted(identifier: bytes) -> str:
-    numbers, number = [], 0
+    numbers = []
+    number = 0
     for byte in identifier:
         number = number << 7 | byte & 0x7F
         if not byte & 0x80:

@@ -53,7 +53,8 @@ class NodeTls:
         self._hosts = {name: address.host for name, address in network.advertised_listeners}
         secrets = {name: secret.reveal().decode() for name, secret in config.secrets.items()}
         self._static = {**config.static, **secrets}
-        self._has_open_links, self._has_open_pages = config.cluster.is_open, not config.needs_login
+        self._has_open_links = config.cluster.is_open
+        self._has_open_pages = not config.needs_login
         self.is_required = config.requires_tls
         """Whether every listener must have TLS."""
         self._listeners: dict[str, _Watched] = {}
@@ -62,7 +63,8 @@ class NodeTls:
         self.of_file = {name: each for name, each in config.network.protocols.items() if each.uses_tls}
         """The protocols of the TLS listeners in the node's file."""
         for name, protocol in self.of_file.items():
-            self._listeners[name] = watched = _first_load(self.settings(name, protocol, {}))
+            watched = _first_load(self.settings(name, protocol, {}))
+            self._listeners[name] = watched
             self._has_listeners.set()
             self._warn_of(watched.current, self._static)
         # At the start, a handshake of the node with itself tries the certificate of node.listener.
@@ -114,7 +116,8 @@ class NodeTls:
 
     def out_of_date(self) -> set[str]:
         """The listeners whose own certificate is not valid now, so that callers refuse them."""
-        now, owns = datetime.now(UTC), (each.current.certificates[0] for each in self._listeners.values())
+        now = datetime.now(UTC)
+        owns = (each.current.certificates[0] for each in self._listeners.values())
         return {own.listener for own in owns if not own.not_before <= now <= own.not_after}
 
     def check_node_is_secured(self, settings: TlsSettings) -> None:
@@ -135,7 +138,8 @@ class NodeTls:
         if settings.listener in self._listeners:
             raise TlsError(f"{settings.listener} is the name of node.listener. Choose another name.")
         self.check_node_is_secured(settings)
-        self._listeners[settings.listener] = watched = await asyncio.to_thread(_first_load, settings)
+        watched = await asyncio.to_thread(_first_load, settings)
+        self._listeners[settings.listener] = watched
         self._has_listeners.set()
         self._warn_of(watched.current, {})
 
@@ -144,7 +148,8 @@ class NodeTls:
         for name, watched in tuple(self._listeners.items()):
             settings = self.settings(name, watched.settings.protocol, dynamic)
             if settings != watched.settings:
-                watched.settings, watched.handled = settings, ""
+                watched.settings = settings
+                watched.handled = ""
                 await self._reload(watched, settled=True)
 
     def forget(self, listener: str) -> None:
@@ -162,7 +167,8 @@ class NodeTls:
         """Read the files of all listeners once. Wrong files are logged once, and change nothing."""
         for watched in tuple(self._listeners.values()):
             if watched.retry_at is not None and watched.retry_at <= datetime.now(UTC):
-                watched.retry_at, watched.handled = None, ""
+                watched.retry_at = None
+                watched.handled = ""
             if watched.settings.paths or not watched.handled:
                 await self._reload(watched, settled=False)
 
@@ -171,10 +177,12 @@ class NodeTls:
 
         settings = watched.settings
         version, files = await asyncio.to_thread(_read, settings)
-        settled, watched.seen = settled or version == watched.seen, version
+        settled = settled or version == watched.seen
+        watched.seen = version
         if version == watched.handled or not settled or settings is not watched.settings:
             return
-        watched.handled, watched.retry_at = version, None
+        watched.handled = version
+        watched.retry_at = None
         try:
             if isinstance(files, TlsError):
                 raise files
@@ -245,7 +253,8 @@ def _first_load(settings: TlsSettings) -> _Watched:
 
 
 def _weak_settings(loaded: ListenerTls, given: Mapping[str, str]) -> list[TlsError]:
-    settings, reasons = loaded.settings, []
+    settings = loaded.settings
+    reasons = []
     asks_clients = loaded.server.verify_mode is not ssl.CERT_NONE
     if asks_clients and not (settings["ssl.truststore.location"] or settings["ssl.truststore.certificates"]):
         reason = "any certificate of a public authority is accepted. Set ssl.truststore.location"

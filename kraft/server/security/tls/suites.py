@@ -8,7 +8,8 @@ from typing import Final
 
 from kraft.server.security.tls.settings import TlsSettings
 
-_PROTOCOLS, _SUITES = "ssl.enabled.protocols", "ssl.cipher.suites"
+_PROTOCOLS = "ssl.enabled.protocols"
+_SUITES = "ssl.cipher.suites"
 _VERSIONS: Final = {"tlsv1.2": ssl.TLSVersion.TLSv1_2, "tlsv1.3": ssl.TLSVersion.TLSv1_3}
 _OLD_VERSIONS: Final = {"sslv2hello", "sslv3", "tlsv1", "tlsv1.1"}
 """Old files list these versions. Java ignores them too."""
@@ -40,7 +41,8 @@ def restrict(context: ssl.SSLContext, settings: TlsSettings) -> None:
         raise settings.error(
             _SUITES, f"no suite is available for {settings[_PROTOCOLS]}. Add one, or remove the setting"
         )
-    context.minimum_version, context.maximum_version = min(versions), max(versions)
+    context.minimum_version = min(versions)
+    context.maximum_version = max(versions)
     if modern and not _set_modern_suites(context, modern):
         raise settings.error(
             _SUITES,

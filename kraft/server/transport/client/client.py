@@ -274,7 +274,8 @@ class Peer:
     def distrust(self, reason: str) -> None:
         """Dial again after a new lookup, because the link may lead to the wrong node; see DISTRUSTED_FOR."""
         if isinstance(self._state, Up) and self._distrust is None:
-            drop, loop = self._state.connection.drop, asyncio.get_running_loop()
+            drop = self._state.connection.drop
+            loop = asyncio.get_running_loop()
             self._distrust = loop.call_later(DISTRUSTED_FOR, drop, PeerUnavailable(reason))
 
     def set_absent(self, is_absent: bool) -> None:
@@ -388,7 +389,8 @@ class Peer:
     async def _dial_until_moved(self) -> PeerConnection | None:
         """Connect to the peer's current address; None if the peer moved meanwhile. Raises PeerError."""
         sought = (self._address, self._incarnation)
-        dialling = self._dialling = asyncio.get_running_loop().create_task(self._dial())
+        dialling = asyncio.get_running_loop().create_task(self._dial())
+        self._dialling = dialling
         try:
             await asyncio.wait((dialling,))
         except asyncio.CancelledError:

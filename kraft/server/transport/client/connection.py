@@ -124,12 +124,13 @@ class PeerConnection:
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
-        keepalive = self._keepalive = Keepalive(
+        keepalive = Keepalive(
             lambda: self._socket.get_extra_info("socket"),
             self._frames,
             self._fell_silent,
             self.limits.dead_after,
         )
+        self._keepalive = keepalive
         if self.is_resting:
             keepalive.rest(CLIENT_PROBES_AFTER)
         grace = GRACE
@@ -201,11 +202,13 @@ class PeerConnection:
         self.drop(PeerUnavailable(reason))
         self._frames.close()
         self._parts.close()
-        calls, self._calls = self._calls, {}
+        calls = self._calls
+        self._calls = {}
         for future in calls.values():
             if not future.done():
                 future.set_exception(PeerUnavailable(reason))
-        streams, self._streams = self._streams, {}
+        streams = self._streams
+        self._streams = {}
         for stream in streams.values():
             stream.end(PeerUnavailable(reason))
         while self._channels:
@@ -352,9 +355,10 @@ class PeerConnection:
                 self._give_up(id_)
 
         has_progressed = functools.partial(self._reassembly.has_progressed, id_)
-        channel = self._channels[id_] = Channel(
+        channel = Channel(
             messages.channel_prefix(id_), self._frames, self.limits, received, failed, close, has_progressed
         )
+        self._channels[id_] = channel
         return channel
 
 

@@ -29,7 +29,8 @@ class DialTimeout:
     @contextlib.asynccontextmanager
     async def dialling(self) -> AsyncIterator[None]:
         """Limit one dial. Raises TimeoutError."""
-        self.seconds, self._is_connected = self._dead_after, False
+        self.seconds = self._dead_after
+        self._is_connected = False
         next_step_seconds = self._dead_after
         try:
             async with asyncio.timeout(self.seconds) as self._timeout:
@@ -39,10 +40,12 @@ class DialTimeout:
                 next_step_seconds = min(2 * self._step_seconds, MOST_GROWTH * self._dead_after)
             raise
         finally:
-            self._timeout, self._step_seconds = None, next_step_seconds
+            self._timeout = None
+            self._step_seconds = next_step_seconds
 
     def progressed(self) -> None:
         """Note that the TCP connection is open, or that the peer has responded."""
         if self._timeout is not None and not self._timeout.expired():
-            self.seconds, self._is_connected = self._step_seconds, True
+            self.seconds = self._step_seconds
+            self._is_connected = True
             self._timeout.reschedule(asyncio.get_running_loop().time() + self.seconds)

@@ -11,7 +11,8 @@ from kraft.process.name_lookups import getaddrinfo
 
 def _numeric(address: tuple[object, ...]) -> str:
     """The numeric address, with the scope that a link-local address needs."""
-    host, scope = str(address[0]), address[3] if len(address) > 3 else 0
+    host = str(address[0])
+    scope = address[3] if len(address) > 3 else 0
     return f"{host}%{scope}" if scope and "%" not in host else host
 
 

@@ -77,7 +77,8 @@ class ServedChannel:
         if parts is not None:
             await parts.sent.wait()
         await self._outbox.drained()
-        self.is_busy, self._waiting = False, None
+        self.is_busy = False
+        self._waiting = None
         try:
             if self.receiver is not None:
                 self.receiver.resume()
@@ -86,7 +87,8 @@ class ServedChannel:
 
     def close(self) -> None:
         """Stop sending, and tell the receiver. For the dispatcher only."""
-        receiver, self.receiver = self.receiver, None
+        receiver = self.receiver
+        self.receiver = None
         self._parts.forget(self._id)
         if self._waiting is not None:
             self._waiting.cancel()

@@ -82,7 +82,8 @@ class Link:
         A failing callback is reported to `on_bug`. The remaining callbacks still run.
         """
         self._closed = True
-        callbacks, self._callbacks = self._callbacks, []
+        callbacks = self._callbacks
+        self._callbacks = []
         for callback in callbacks:
             try:
                 callback()

@@ -225,10 +225,8 @@ class NodeServer:
         has_all_handlers = self._admit is None or self._admit(request, session.secret)
         handlers = self.handlers if has_all_handlers else self._controller_handlers
         trust(request)
-        max_frame, max_queued = (
-            self._limits.frame_for(session.client.incarnation),
-            self._limits.outgoing_bytes,
-        )
+        max_frame = self._limits.frame_for(session.client.incarnation)
+        max_queued = self._limits.outgoing_bytes
         socket = _AbortedWebSocket(compress=False, max_msg_size=max_frame, timeout=1.0)
 
         def abort() -> None:
@@ -238,7 +236,8 @@ class NodeServer:
         await socket.prepare(request)
         if request.transport is None:
             return socket  # the client has gone meanwhile
-        link = self._links[session.id] = Link(session, abort)
+        link = Link(session, abort)
+        self._links[session.id] = link
         frames = FramedSocket(request.transport, max_frame, max_queued, abort)
         keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),

@@ -21,7 +21,8 @@ from tests.waiting import PATIENCE
 @contextlib.asynccontextmanager
 async def node_with_acls(directory):
     """Yields the addresses of a super user's listener and of a listener with SCRAM."""
-    plan, scram = plan_cluster(1, 1, directory), f"{HOST}:{reserve_port()}"
+    plan = plan_cluster(1, 1, directory)
+    scram = f"{HOST}:{reserve_port()}"
     write_initial_users(directory / plan.nodes[0].name, [initial_user(USER, PASSWORD, "SCRAM-SHA-512")])
     listeners = f"PLAINTEXT://{plan.bootstrap},SASL_PLAINTEXT://{scram}"
     settings = BROKER_SETTINGS | {

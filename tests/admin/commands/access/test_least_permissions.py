@@ -65,7 +65,8 @@ async def test_a_reader_does_not_keep_asking_for_a_denied_delay_topic(secured, n
         await admin.topic(name).create()
         await secured.add_user(name, name)
         async with kraft.connect(secured.settings(name)) as k:
-            cluster, asked = k.topic(name).runtime.cluster, []
+            cluster = k.topic(name).runtime.cluster
+            asked = []
             metadata = cluster.metadata
 
             def noted(topics, *more, **keywords):

@@ -92,7 +92,8 @@ def test_sasl(cli, name, login, protocol, mechanism):
 
 @only_apache
 def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
-    addresses, folder = apache_kafka.addresses, apache_kafka.certificates
+    addresses = apache_kafka.addresses
+    folder = apache_kafka.certificates
     for flags, message in (
         (["-b", addresses["SSL"]], "security.protocol=SSL"),
         (["-b", addresses["SASL_PLAINTEXT"]], "SASL login"),

@@ -81,7 +81,9 @@ async def scrape(api, group: str) -> dict[tuple[str, str | None], float]:
 
 
 async def test_lag_is_also_the_age_of_the_oldest_unread_record(cli, topic, group):
-    before, described, after = now_ms(), await cli.run_json("groups describe", group), now_ms()
+    before = now_ms()
+    described = await cli.run_json("groups describe", group)
+    after = now_ms()
     for each in described["offsets"]:
         assert before <= FIRST_TIME + 1000 * each["committed"] + each["lag_ms"] <= after
     assert (described["lag_ms"], described["note"]) == (described["offsets"][0]["lag_ms"], "")
@@ -213,7 +215,8 @@ async def test_ages_are_found_behind_large_batches_within_limits(target, name, m
     async with IdempotentProducer(target.cluster) as producer:
         for offset in range(3):
             for partition in range(2):
-                value, at = os.urandom(100_000), FIRST_TIME + offset
+                value = os.urandom(100_000)
+                at = FIRST_TIME + offset
                 await (await producer.send(name, value, partition=partition, timestamp_ms=at))
     for offset in range(3):
         await commit_offsets(target, f"{name}-{offset}", {(name, 0): offset, (name, 1): offset})

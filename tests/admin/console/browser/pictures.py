@@ -14,7 +14,8 @@ from tests.admin.console.browser.chromium import console_page, visit
 from tests.admin.console.browser.gestures import button, fill, open_dialog, preview, record_keys, rows
 
 PICTURES = Path(__file__).parents[4] / "docs" / "pictures"
-CALM_REFRESHES, OUTAGE_REFRESHES = 9, 3
+CALM_REFRESHES = 9
+OUTAGE_REFRESHES = 3
 
 
 async def watch(page: Page, refreshes: int) -> None:

@@ -49,7 +49,8 @@ async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter
 
 
 async def test_a_listener_is_added_and_removed_also_across_a_restart(start_nodes: Start) -> None:
-    nodes, port = await start_nodes(1, 1), reserve_port()
+    nodes = await start_nodes(1, 1)
+    port = reserve_port()
     for removal in (SUBTRACT, DELETE):
         assert not await alter(nodes, APPEND, f"B://127.0.0.1:{port}")
         if removal is DELETE:
@@ -66,7 +67,8 @@ async def test_a_listener_is_added_and_removed_also_across_a_restart(start_nodes
 
 
 async def test_wrong_listeners_and_ports_in_use_do_not_end_the_broker(start_nodes: Start) -> None:
-    nodes, port = await start_nodes(1, 1), reserve_port()
+    nodes = await start_nodes(1, 1)
+    port = reserve_port()
     added = f"B://127.0.0.1:{port}"
     assert "is advertised" in await alter(nodes, SET, added)
     assert "not a listener" in await alter(nodes, APPEND, "B")
@@ -87,7 +89,8 @@ async def test_wrong_listeners_and_ports_in_use_do_not_end_the_broker(start_node
 
 
 async def test_kraft_cluster_lists_the_brokers_through_an_added_listener(start_nodes: Start) -> None:
-    nodes, port = await start_nodes(1, 1), reserve_port()
+    nodes = await start_nodes(1, 1)
+    port = reserve_port()
     assert not await alter(nodes, APPEND, f"B://127.0.0.1:{port}")
     _, writer = await connect(port)
     writer.close()

@@ -66,7 +66,8 @@ def test_a_frame_of_exactly_the_limit_is_read(wire: Any, unharmed: str) -> None:
 
 @pytest.mark.parametrize("sent", [1, 4, 20, 3000])
 def test_a_truncated_frame_stores_nothing(connect: Any, unharmed: str, batch: Any, sent: int) -> None:
-    wire, other = connect(), connect()
+    wire = connect()
+    other = connect()
     whole = bytearray()
     wire.send = whole.extend
     wire.send_produce([(unharmed, 0, batch(bytes(5000)))])
@@ -209,7 +210,8 @@ def test_a_client_that_expects_another_broker_must_rebootstrap(wire: Any) -> Non
 
 @pytest.mark.cluster
 async def test_the_doctor_names_old_clients_and_streams_applications(connect: Any, broker: Any) -> None:
-    old, streams = connect(), connect()
+    old = connect()
+    streams = connect()
     old.send(struct.pack(">ihhih6s", 16, ApiKey.OFFSET_COMMIT, 1, 1, 6, b"sarama"))
     assert old.is_closed()
     streams.send(struct.pack(">ihhih5sB", 16, STREAMS_GROUP_HEARTBEAT, 0, 1, 5, b"words", 0))

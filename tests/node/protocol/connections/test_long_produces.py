@@ -28,7 +28,8 @@ def idempotent(sequence: int, size: int) -> bytes:
 def test_others_are_answered_while_records_are_worked_on(
     connect: Any, make_topic: Any, topic: str, batch: Batch, configs: dict[str, str]
 ) -> None:
-    busy, other = connect(), connect()
+    busy = connect()
+    other = connect()
 
     def is_other_first() -> bool:
         wanted = make_topic(**configs)
@@ -58,7 +59,8 @@ def test_a_producers_batches_stay_in_order(connect: Any, make_topic: Any) -> Non
 def test_records_sent_before_a_disconnect_are_stored(connect: Any, make_topic: Any) -> None:
     """With acks=0 a client may send and leave at once."""
     topic = make_topic(cleanup_policy="compact")
-    leaving, reader = connect(), connect()
+    leaving = connect()
+    reader = connect()
     for at, size in enumerate([20 * MEBIBYTE, 10, 100_000, 10]):
         leaving.send_produce([(topic, 0, idempotent(at, size))], acks=0)
     leaving.close()

@@ -82,7 +82,8 @@ LONG: Mapping[str, tuple[int, int, Mapping[str, Any]]] = {
 @pytest.mark.parametrize("kind", LONG)
 def test_others_are_answered_while_a_long_request_is_worked_on(connect: Callable[[], Any], kind: str) -> None:
     key, version, values = LONG[kind]
-    long, other = connect(), connect()
+    long = connect()
+    other = connect()
     long.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["makes the topic"])
 
     def responses_to_other() -> int:
@@ -144,7 +145,8 @@ async def test_only_some_of_many_unknown_names_reach_the_controller(tmp_path: Pa
 
 
 def test_an_error_does_not_repeat_a_long_name(connect: Callable[[], Any]) -> None:
-    wire, name = connect(), "x" * 32_000
+    wire = connect()
+    name = "x" * 32_000
     created = wire.call(
         ApiKey.CREATE_TOPICS,
         7,

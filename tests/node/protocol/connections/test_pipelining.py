@@ -22,7 +22,8 @@ def resident_bytes(pid: int) -> int:
 
 def test_responses_keep_the_order_of_requests(wire: Any, make_topic: Any, batch: Batch) -> None:
     """With flush.messages=1 an acks=all request waits for the disk, and nothing overtakes it."""
-    synced, plain = make_topic(flush_messages="1"), make_topic()
+    synced = make_topic(flush_messages="1")
+    plain = make_topic()
     sent = []
     for index in range(300):
         match index % 4:
@@ -60,7 +61,8 @@ def test_a_reader_that_does_not_read_costs_no_memory(
     for _ in range(4):
         other.produce(topic, batch(bytes(900_000)))
     before = resident_bytes(broker.pid)
-    large, small = connect(), connect()
+    large = connect()
+    small = connect()
     numbers = [large.send_fetch([(topic, 0, 0)], partition_max_bytes=4_000_000) for _ in range(40)]
     many = [small.request(ApiKey.DESCRIBE_CONFIGS, 1, **DESCRIBE_EVERYTHING) for _ in range(400)]
     for _ in range(300):  # gives the broker time to serve every connection

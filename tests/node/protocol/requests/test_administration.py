@@ -10,8 +10,13 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 
-TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
-DYNAMIC_TOPIC, DEFAULT = 1, 5
+TOPIC = 2
+BROKER = 4
+LOGGER = 8
+METRICS = 16
+GROUP = 32
+DYNAMIC_TOPIC = 1
+DEFAULT = 5
 
 
 def delete(wire: Any, *wanted: tuple[str, int, int], version: int = 2) -> list[tuple[int, int]]:

@@ -145,7 +145,8 @@ def test_a_fetch_of_some_of_the_partitions_looked_up_does_not_hold_up_the_others
 
 
 def test_a_waiting_fetch_is_answered_by_an_append(connect: Any, topic: str, batch: Batch) -> None:
-    reader, writer = connect(), connect()
+    reader = connect()
+    writer = connect()
     number = reader.send_fetch([(topic, 0, 0)], max_wait_ms=60_000)
     writer.produce(topic, batch(b"news"))
     (result,) = reader.fetched(number).results
@@ -153,7 +154,8 @@ def test_a_waiting_fetch_is_answered_by_an_append(connect: Any, topic: str, batc
 
 
 def test_min_bytes_gathers(connect: Any, topic: str, batch: Batch) -> None:
-    reader, writer = connect(), connect()
+    reader = connect()
+    writer = connect()
     number = reader.send_fetch([(topic, 0, 0)], max_wait_ms=60_000, min_bytes=4000)
     for _ in range(5):
         writer.produce(topic, batch(bytes(900)))
@@ -225,7 +227,8 @@ def test_a_reader_that_goes_away_while_it_waits(connect: Any, unharmed: str, bat
 
 
 def test_a_session_reports_only_changes(connect: Any, make_topic: Any, batch: Batch) -> None:
-    wire, writer = connect(), connect()
+    wire = connect()
+    writer = connect()
     topic = make_topic(partitions=3)
     first = wire.fetch(*[(topic, partition, 0) for partition in range(3)], session=NEW_SESSION)
     assert first.session_id != 0
@@ -240,7 +243,8 @@ def test_a_session_reports_only_changes(connect: Any, make_topic: Any, batch: Ba
 
 
 def test_forgotten_partitions_are_not_reported(connect: Any, make_topic: Any, batch: Batch) -> None:
-    wire, writer = connect(), connect()
+    wire = connect()
+    writer = connect()
     topic = make_topic(partitions=2)
     opened = wire.fetch((topic, 0, 0), (topic, 1, 0), session=NEW_SESSION)
     for partition in (0, 1):

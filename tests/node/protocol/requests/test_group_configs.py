@@ -7,9 +7,13 @@ from typing import Any
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 
-GROUP, SET, DELETE = 32, 0, 1
-DYNAMIC_GROUP, DEFAULT = 8, 5
-SESSION, HEARTBEAT = "consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"
+GROUP = 32
+SET = 0
+DELETE = 1
+DYNAMIC_GROUP = 8
+DEFAULT = 5
+SESSION = "consumer.session.timeout.ms"
+HEARTBEAT = "consumer.heartbeat.interval.ms"
 ASSIGNMENT = "consumer.assignment.interval.ms"
 
 

@@ -170,7 +170,8 @@ def test_very_many_offsets_are_committed_in_their_order(wire: Any, group: str, t
         )
         return number
 
-    many, few = ask(*range(1700)), ask(7)
+    many = ask(*range(1700))
+    few = ask(7)
     for number, count in ((many, 1700), (few, 1)):
         (answered,) = wire.response(ApiKey.OFFSET_COMMIT, 8, number).topics
         assert [each.error_code for each in answered.partitions] == [ErrorCode.NONE] * count
@@ -354,7 +355,8 @@ def test_unknown_and_stale_members_are_refused_without_harm_to_the_group(
 def test_a_fenced_instance_gets_nowhere_and_its_successor_goes_on(
     connect: Callable[[], Any], group: str, topic: str
 ) -> None:
-    old, new = connect(), connect()
+    old = connect()
+    new = connect()
     first = str(join(old, group, group_instance_id="one").member_id)
     assert sync(old, group, first, 1, "one").error_code == ErrorCode.NONE
     back = join(new, group, group_instance_id="one")

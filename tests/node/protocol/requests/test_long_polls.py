@@ -45,7 +45,8 @@ def assert_that_a_poll_waits(wire: Any, writer: Any, topic: str, offset: int, re
 def test_the_fetch_that_closes_a_session_ends_the_poll(
     connect: Any, make_topic: Any, partitions: int, is_late: bool
 ) -> None:
-    wire, topic = connect(), make_topic(partitions=partitions)
+    wire = connect()
+    topic = make_topic(partitions=partitions)
     opened = wire.fetch(*[(topic, index, 0) for index in range(partitions)], session=(0, 0))
     poll = wire.send_fetch([], max_wait_ms=LONG, session=(opened.session_id, 1))
     if is_late:
@@ -71,7 +72,9 @@ def test_a_request_that_exceeds_the_buffer_ends_the_poll(wire: Any, topic: str, 
 
 @pytest.mark.parametrize("has_joined", [False, True])
 def test_a_poll_that_collects_bytes_goes_on(connect: Any, topic: str, batch: Batch, has_joined: bool) -> None:
-    wire, writer, record = connect(), connect(), batch(b"x")
+    wire = connect()
+    writer = connect()
+    record = batch(b"x")
     for each in (connect(), wire) if has_joined else (wire,):
         poll = each.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, min_bytes=2 * len(record))
         let_the_broker_read(writer)
@@ -84,7 +87,8 @@ def test_a_poll_that_collects_bytes_goes_on(connect: Any, topic: str, batch: Bat
 
 @pytest.mark.parametrize("hurried", range(3))
 def test_equal_polls_go_on_when_one_ends(connect: Any, topic: str, batch: Batch, hurried: int) -> None:
-    writer, polls = connect(), []
+    writer = connect()
+    polls = []
     for wire in (connect(), connect(), connect()):
         polls.append((wire, wire.send_fetch([(topic, 0, 0)], max_wait_ms=LONG)))
         let_the_broker_read(writer)
@@ -98,7 +102,8 @@ def test_equal_polls_go_on_when_one_ends(connect: Any, topic: str, batch: Batch,
 def test_beyond_a_few_early_responses_each_needs_a_response_with_records(
     connect: Any, topic: str, batch: Batch
 ) -> None:
-    wire, writer = connect(), connect()
+    wire = connect()
+    writer = connect()
     for _ in range(MAX_EARLY_RESPONSES):
         end_a_poll(wire, topic)
     assert_that_a_poll_waits(wire, writer, topic, 0, batch(b"x"))
@@ -107,7 +112,8 @@ def test_beyond_a_few_early_responses_each_needs_a_response_with_records(
 
 
 def test_a_busy_reader_saves_up_only_a_few_early_responses(connect: Any, topic: str, batch: Batch) -> None:
-    wire, writer = connect(), connect()
+    wire = connect()
+    writer = connect()
     writer.produce(topic, batch(b"x"))
     for _ in range(3 * MAX_EARLY_RESPONSES):
         assert wire.read(topic)

@@ -9,7 +9,10 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 
-TOPIC, BROKER, LOGGER, METRICS = 2, 4, 8, 16
+TOPIC = 2
+BROKER = 4
+LOGGER = 8
+METRICS = 16
 
 
 def alter(wire: Any, kind: int, name: str, values: dict[str, str | None]) -> Any:

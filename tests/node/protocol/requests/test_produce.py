@@ -15,7 +15,11 @@ from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import BATCH_OVERHEAD, build_batch
 
-MAGIC_AT, CRC_AT, COVERED_FROM, LAST_DELTA_AT, COUNT_AT = 16, 17, 21, 23, 57
+MAGIC_AT = 16
+CRC_AT = 17
+COVERED_FROM = 21
+LAST_DELTA_AT = 23
+COUNT_AT = 57
 """Positions of a batch's fields."""
 
 Batch = Callable[..., bytes]

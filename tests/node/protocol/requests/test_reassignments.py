@@ -12,7 +12,8 @@ from kafkawire.errors import ErrorCode
 from metadata.controller.commands.all_commands import AlterConfigOp
 from metadata.records import ConfigResourceType
 
-PREFERRED, UNCLEAN = 0, 1
+PREFERRED = 0
+UNCLEAN = 1
 
 
 def elect(wire: Any, *partitions: tuple[str, int], kind: int = PREFERRED, version: int = 2) -> Any:

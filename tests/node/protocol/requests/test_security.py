@@ -11,8 +11,11 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 
-SHA_256, SHA_512 = 1, 2
-EXACT, DEFAULT, ANY = 0, 1, 2
+SHA_256 = 1
+SHA_512 = 2
+EXACT = 0
+DEFAULT = 1
+ANY = 2
 Entity = Sequence[tuple[str, str | None]]
 
 # -- quotas ---------------------------------------------------------------------------------------

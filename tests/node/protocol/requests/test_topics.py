@@ -12,9 +12,17 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from metadata.configs.docs import mirror_maker_exclusions
 
-TOPIC, BROKER, GROUP = 2, 4, 32
-DYNAMIC_TOPIC, DYNAMIC_DEFAULT, STATIC_BROKER, DEFAULT = 1, 3, 4, 5
-SET, DELETE, APPEND, SUBTRACT = 0, 1, 2, 3
+TOPIC = 2
+BROKER = 4
+GROUP = 32
+DYNAMIC_TOPIC = 1
+DYNAMIC_DEFAULT = 3
+STATIC_BROKER = 4
+DEFAULT = 5
+SET = 0
+DELETE = 1
+APPEND = 2
+SUBTRACT = 3
 
 
 def create(wire: Any, name: str, *, version: int = 7, validate_only: bool = False, **asked: Any) -> Any:
@@ -239,7 +247,8 @@ def test_metadata_goes_by_the_id_whatever_name_is_beside_it(wire: Any, topic: st
 
 
 def test_deleting_by_name_and_by_id(wire: Any, make_topic: Any, batch: Any) -> None:
-    by_name, by_id = make_topic(), make_topic()
+    by_name = make_topic()
+    by_id = make_topic()
     topic_id = metadata(wire, by_id).topics[0].topic_id
     wire.produce(by_id, batch(b"old"))
     response = wire.call(
@@ -523,7 +532,8 @@ def test_topics_are_described_in_pages(wire: Any) -> None:
     names = [f"paged-{uuid4()}" for _ in range(3)]
     for name in names:
         assert create(wire, name, num_partitions=3).error_code == ErrorCode.NONE
-    pages, cursor = [], None
+    pages = []
+    cursor = None
     while True:
         response = wire.call(
             ApiKey.DESCRIBE_TOPIC_PARTITIONS,

@@ -33,7 +33,8 @@ class Client:
     def __init__(self, wire: Any, transactional_id: str) -> None:
         self.wire = wire
         self.transactional_id = transactional_id
-        self.producer_id, self.epoch = -1, -1
+        self.producer_id = -1
+        self.epoch = -1
         self.sequences: dict[tuple[str, int], int] = {}
 
     def init(self, *, expected: tuple[int, int] = (-1, -1), version: int = 4, **values: Any) -> Any:
@@ -50,7 +51,8 @@ class Client:
         """Find the coordinator, which creates `__transaction_state`, and initialise the producer."""
         eventually(lambda: find(self.wire, self.transactional_id, 1) == ErrorCode.NONE)
         reply = eventually(lambda: self._ready(self.init()))
-        self.producer_id, self.epoch = reply.producer_id, reply.producer_epoch
+        self.producer_id = reply.producer_id
+        self.epoch = reply.producer_epoch
         self.sequences.clear()
 
     @staticmethod
@@ -259,7 +261,8 @@ def test_a_transaction_that_takes_too_long_is_aborted(client: Client, topic: str
 def test_a_deleted_topic_does_not_keep_a_transaction_open(
     client: Client, make_topic: Callable[..., str], delete_topic: Callable[[str], None]
 ) -> None:
-    doomed, other = make_topic(), make_topic()
+    doomed = make_topic()
+    other = make_topic()
     client.write(doomed, b"a")
     client.write(other, b"b")
     delete_topic(doomed)
@@ -472,7 +475,8 @@ def test_invalid_init_producer_id_requests_are_refused(
 
 
 def test_a_topic_that_is_not_there_spoils_the_request(client: Client, topic: str) -> None:
-    unknown, spoilt = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.OPERATION_NOT_ATTEMPTED
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    spoilt = ErrorCode.OPERATION_NOT_ATTEMPTED
     assert client.add((topic, 0), ("missing", 0), (topic, 99), (topic, -1)) == [
         spoilt,
         unknown,
@@ -486,7 +490,8 @@ def test_a_topic_that_is_not_there_spoils_the_request(client: Client, topic: str
 def test_internal_topics_are_in_no_transaction(client: Client, topic: str, internal: str) -> None:
     """The marker would take an offset where the coordinator expects no foreign writes."""
     assert find(client.wire, "any group", 0) == ErrorCode.NONE
-    refused, spoilt = ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.OPERATION_NOT_ATTEMPTED
+    refused = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    spoilt = ErrorCode.OPERATION_NOT_ATTEMPTED
     assert client.add((topic, 0), (internal, 0)) == [spoilt, refused]
     assert client.state() == "Empty"
 
@@ -705,7 +710,8 @@ def test_a_record_that_comes_after_the_end_opens_nothing(new_client: NewClient, 
     _, epoch = new_client.end_and_adopt(commit=True)
     new_client.until_complete()
     late = NewClient(new_client.wire, new_client.transactional_id)
-    late.producer_id, late.epoch = new_client.producer_id, epoch
+    late.producer_id = new_client.producer_id
+    late.epoch = epoch
     for sequence in (0, 1):
         late.sequences[topic, 0] = sequence
         refused = late.produce(topic, b"late", version=12)
@@ -757,7 +763,8 @@ def test_offsets_are_added_as_they_are_committed(
 
 
 def test_offsets_are_committed_by_topic_id(new_client: NewClient, topic: str) -> None:
-    group, topic_id = f"copying-{next(_numbers)}", UUID(bytes=new_client.wire.topic_id(topic))
+    group = f"copying-{next(_numbers)}"
+    topic_id = UUID(bytes=new_client.wire.topic_id(topic))
     eventually(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
     commit = partial(commit_offset, new_client, group, version=6)
     eventually(

@@ -11,10 +11,21 @@ from interop.apache_kafka import download
 from tests.sdk.servers.apache import CACHE
 
 HERE = Path(__file__).parent
-STORE_PASSWORD, KEY_PASSWORD = "störe-secret", "key-secret"
-CN, COUNTRY, UNIT, EMAIL, SERIAL = "550403", "550406", "55040b", "2a864886f70d010901", "550405"
+STORE_PASSWORD = "störe-secret"
+KEY_PASSWORD = "key-secret"
+CN = "550403"
+COUNTRY = "550406"
+UNIT = "55040b"
+EMAIL = "2a864886f70d010901"
+SERIAL = "550405"
 OTHERS = ("550407", "550408", "550409", "55040a", "0992268993f22c640101", "0992268993f22c640119", "883703")
-UTF8, PRINTABLE, T61, IA5, UNIVERSAL, BMP, NUMERIC = 12, 19, 20, 22, 28, 30, 18
+UTF8 = 12
+PRINTABLE = 19
+T61 = 20
+IA5 = 22
+UNIVERSAL = 28
+BMP = 30
+NUMERIC = 18
 
 RULES = (
     "DEFAULT",

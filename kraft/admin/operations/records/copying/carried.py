@@ -56,5 +56,6 @@ class CarriedRecords:
 
     def take_found(self) -> dict[int, list[OffsetRun]]:
         """The records that were left out since the last call, as `CopyCheckpoint.carried`."""
-        found, self._found = self._found, {}
+        found = self._found
+        self._found = {}
         return found

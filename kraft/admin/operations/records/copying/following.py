@@ -90,7 +90,8 @@ class CopyFollower:
     async def _repeat(self, job: Callable[[], Awaitable[None]], seconds: float) -> None:
         now = asyncio.get_running_loop().time
         while not self._stopping.is_set():
-            began, pause = now(), seconds
+            began = now()
+            pause = seconds
             try:
                 await job()
                 pause = max(seconds, min(_PAUSE_FACTOR * (now() - began), _LONGEST_PAUSE * seconds))

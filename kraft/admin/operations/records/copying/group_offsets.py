@@ -52,7 +52,8 @@ async def plan_groups(
         groups, stored = await _all_groups(source, topics)
     else:
         groups, stored = await _named_groups(source, ids)
-    planned, notes = [], list(await hidden_groups(source) if ids is None else ())
+    planned = []
+    notes = list(await hidden_groups(source) if ids is None else ())
     for group in groups:
         offsets: dict[str, dict[int, int]] = {}
         metadata: dict[str, dict[int, str]] = {}

@@ -96,7 +96,9 @@ def stored_part(announced: Sequence[int], source: Mapping[int, object], tail: Pa
     """
     runs: list[OffsetRun] = []
     compared: list[OffsetRun] | None = None  # the runs before the first pair that could not be compared
-    has_other_record, paired, is_compared = False, 0, True
+    has_other_record = False
+    paired = 0
+    is_compared = True
     # Compaction leaves a partition's last record, so the offsets behind that record are markers.
     stop = max(tail.log_start, max(tail.contents, default=-1) + 1)
     for offset in range(tail.offsets.start, min(stop, tail.offsets.stop)):
@@ -104,7 +106,8 @@ def stored_part(announced: Sequence[int], source: Mapping[int, object], tail: Pa
             # A later record is another producer's. The removed records before it may have been so too.
             has_other_record |= not is_compared and max(tail.contents, default=-1) >= offset
             break
-        expected, found = source.get(announced[paired]), tail.contents.get(offset)
+        expected = source.get(announced[paired])
+        found = tail.contents.get(offset)
         is_compared = expected is not None and found is not None
         if not is_compared:
             compared = list(runs) if compared is None else compared
@@ -130,7 +133,8 @@ async def find_stored(
     parts = {}
     for partition, runs in announcement.announced.items():
         announced = _source_offsets(runs)
-        read, written = range(announced[0], announced[-1] + 1), range(runs[0].destination, ends[partition])
+        read = range(announced[0], announced[-1] + 1)
+        written = range(runs[0].destination, ends[partition])
         if written:
             originals = await read_contents(source, topic, partition, read, with_times=keeps_times)
             copies = await read_contents(receiver, name, partition, written, with_times=keeps_times)
@@ -141,12 +145,14 @@ async def find_stored(
 
 async def _quiet_ends(receiver: Target, name: str, partitions: Sequence[int]) -> dict[int, int]:
     """The partitions' ends, once they stand still. A fenced run may still be writing its last portion."""
-    destination, now = await known_topic(receiver, name), asyncio.get_running_loop().time
+    destination = await known_topic(receiver, name)
+    now = asyncio.get_running_loop().time
     ends = await offsets_at(receiver, destination, partitions, LATEST)
     deadline = now() + receiver.timeout
     while True:
         await asyncio.sleep(QUIET_SECONDS)
-        earlier, ends = ends, await offsets_at(receiver, destination, partitions, LATEST)
+        earlier = ends
+        ends = await offsets_at(receiver, destination, partitions, LATEST)
         if ends == earlier:
             return ends
         if now() >= deadline:
@@ -213,8 +219,10 @@ async def _read_records(
     """The records at these ascending offsets, with their codecs."""
     cursor = format_cursor({partition: range(offsets[0], offsets[-1] + 1)})
     scan = await TopicScan.prepare(source, RecordQuery(topic, cursor=cursor))
-    scan.trail = trail = CodecTrail()
-    wanted, records = set(offsets), []
+    trail = CodecTrail()
+    scan.trail = trail
+    wanted = set(offsets)
+    records = []
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             for match in matches:

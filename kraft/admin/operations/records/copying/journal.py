@@ -145,10 +145,8 @@ class CopyJournal:
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
                 for _, record in matches:
-                    key, entry = (
-                        (record.key or b"").decode(errors="replace"),
-                        _entry(record.value, record.offset),
-                    )
+                    key = (record.key or b"").decode(errors="replace")
+                    entry = _entry(record.value, record.offset)
                     self._add(key, entry)
                     self.written_at_ms[key] = record.timestamp
                     self._offset = record.offset + 1
@@ -166,10 +164,12 @@ class CopyJournal:
         for partition, carried in entry.carried.items():
             ends = self.carried_ends.setdefault(key, {})
             ends[partition] = max(ends.get(partition, 0), *(run.destination + run.length for run in carried))
-        positions, epochs = self.positions.setdefault(key, {}), self.epochs.setdefault(key, {})
+        positions = self.positions.setdefault(key, {})
+        epochs = self.epochs.setdefault(key, {})
         for each, position in entry.positions.items():
             if position > positions.get(each, -1):  # a replayed entry must not move the copy back
-                positions[each], epochs[each] = position, entry.epochs.get(each, NO_EPOCH)
+                positions[each] = position
+                epochs[each] = entry.epochs.get(each, NO_EPOCH)
                 if runs := entry.runs.get(each):
                     self.last_runs.setdefault(key, {})[each] = runs[-1]
 

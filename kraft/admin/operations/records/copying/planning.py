@@ -138,7 +138,8 @@ async def plan_copy(
     if JOURNAL_TOPIC in existing:
         await journal.read()
     planner = CopyPlanner(source, receiver, journal, options, Promotions(source, receiver))
-    topics, failures = [], {}
+    topics = []
+    failures = {}
     for name, query in queries.items():
         try:
             with translated():
@@ -193,7 +194,9 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             )
         topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
         require_online(topic.name, offline)
-        create, positions, written_at_ms = None, None, None
+        create = None
+        positions = None
+        written_at_ms = None
         if checked_name(name) in _RESERVED_NAMES or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
         back = await self.promotions.way_back(topic.name, name, existing)
@@ -247,7 +250,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
     def _check_copied(self, key: str, ranges: Mapping[int, range], held: TopicRanges) -> Iterator[str]:
         """Name the destination's emptied partitions. Raise OperationError if a partition has lost its end."""
         for each, run in self.journal.last_runs.get(key, {}).items():
-            kept, end = held.ranges[each], run.destination + run.length
+            kept = held.ranges[each]
+            end = run.destination + run.length
             if kept.stop < end:
                 reason = f"the destination {held.topic.name}-{each} has lost copied records"
                 advice = "Copy to a new topic with --as, or delete the destination."
@@ -288,7 +292,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
 
     def _gaps(self, key: str, ranges: Mapping[int, range], promoted: Mapping[int, int]) -> Iterator[str]:
         """Name the offsets that neither the earlier runs nor this run copy."""
-        starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, promoted)
+        starts = self.journal.starts.get(key, {})
+        positions = self.journal.positions.get(key, promoted)
         for each, span in ranges.items():
             if gap := range(span.start, starts.get(each, 0)):
                 cause = "the first run began after them"
@@ -313,7 +318,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         self, topic: CachedTopic, held: TopicRanges, back: WayBack, *, resumes: bool
     ) -> list[str]:
         existing = held.topic
-        name, partitions = existing.name, len(topic.partitions)
+        name = existing.name
+        partitions = len(topic.partitions)
         if (name, existing.topic_id, self.receiver.cluster.cluster_id) == (
             topic.name,
             topic.topic_id,

@@ -139,7 +139,8 @@ class CopyRun:
 
     async def copy(self, copy: TopicCopy, seconds: float = math.inf) -> bool:
         """Copy one topic. Returns False if records are left at the first commit after `seconds`."""
-        name, is_complete = copy.destination, True
+        name = copy.destination
+        is_complete = True
         key = await self._prepare(copy)
         planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
         has_start = copy.query.start.may_move or (copy.query.start == BEGINNING and any(copy.starts.values()))
@@ -163,7 +164,8 @@ class CopyRun:
         if not groups or not self._copies:
             return
         others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
-        earlier, results = {each.group_id: each for each in self.report.groups}, []
+        earlier = {each.group_id: each for each in self.report.groups}
+        results = []
         translated = await translate_groups(self._receiver, groups, dict(self._copies.values()), others)
         for original, group in zip(groups, translated, strict=True):
             if only_changed and earlier.get(group.group_id) == group:
@@ -193,7 +195,8 @@ class CopyRun:
 
     async def _prepare(self, copy: TopicCopy) -> str:
         """Create the destination or its missing partitions, and return the copy's id."""
-        receiver, name = self._receiver, copy.destination
+        receiver = self._receiver
+        name = copy.destination
         topic = await require_planned_topic(self._source, copy.query.topic, copy.topic_id)
         if copy.create is not None:
             await self._create(copy, copy.create)
@@ -221,10 +224,8 @@ class CopyRun:
         if copy.promoted:
             others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
             old = await known_topic(self._receiver, copy.destination)
-            last_runs, carried_ends = (
-                self.journal.last_runs.get(key, {}),
-                self.journal.carried_ends.get(key, {}),
-            )
+            last_runs = self.journal.last_runs.get(key, {})
+            carried_ends = self.journal.carried_ends.get(key, {})
             if await others.are_behind(old, last_runs, carried_ends):
                 self.note(
                     f"{old.name}: the destination received writes after the promotion, which the source may "
@@ -271,7 +272,8 @@ class CopyRun:
                 break
             except KafkaError:
                 window.reopen()
-                earlier, parts = parts, await find_stored(*topics, announcement)
+                earlier = parts
+                parts = await find_stored(*topics, announcement)
                 if parts == earlier:
                     return parts
         for partition, runs in written.items():
@@ -304,14 +306,19 @@ class CopyRun:
         self, copy: TopicCopy, key: str, ranges: dict[int, range], writer: CopyWriter, seconds: float
     ) -> bool:
         scan = await TopicScan.prepare(self._source, replace(copy.query, cursor=format_cursor(ranges)))
-        scan.trail = trail = CodecTrail()
+        trail = CodecTrail()
+        scan.trail = trail
         require_online(copy.query.topic, scan.resolved.offline)
-        name, uncounted, left_out = copy.destination, copy.offsets, 0
+        name = copy.destination
+        uncounted = copy.offsets
+        left_out = 0
         lost = sum(map(len, ranges.values())) - scan.total
         if lost and not copy.leads_back:
             self.note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
-        now, is_complete = asyncio.get_running_loop().time, True
-        deadline, older = now() + seconds, OlderRecords(self._receiver, name, self.note)
+        now = asyncio.get_running_loop().time
+        is_complete = True
+        deadline = now() + seconds
+        older = OlderRecords(self._receiver, name, self.note)
         await older.load(self._source, copy.query.topic)
         carried = CarriedRecords()
         if copy.promoted:
@@ -328,7 +335,8 @@ class CopyRun:
                 if writer.is_due or not left:
                     written = await writer.commit(scan.positions, trail.epochs, carried.take_found())
                     self._count(name, written, uncounted - left, left_out)
-                    uncounted, left_out = left, 0
+                    uncounted = left
+                    left_out = 0
                     for partition, position in scan.positions.items():  # a filter may match nothing for long
                         trail.advance(partition, position)
                     if left and scan.done and now() >= deadline:
@@ -342,7 +350,8 @@ class CopyRun:
         self, matches: list[Match], trail: CodecTrail, older: OlderRecords, writer: CopyWriter
     ) -> int:
         """Queue records, and return the number of records that are left out."""
-        kept, codec = older.storable(matches), self._codec
+        kept = older.storable(matches)
+        codec = self._codec
         codecs = [trail.advance(each, record.offset) if codec is None else codec for each, record in kept]
         await older.admit(kept, codecs)
         await writer.send(kept, codecs)

@@ -43,7 +43,8 @@ async def translate_stored(
     source: Target, receiver: Target, query: RecordQuery, name: str, offsets: Mapping[int, int]
 ) -> list[TranslatedOffset]:
     """The offsets at which a reader continues in the copy `name`; raises OperationError."""
-    topic, journal = await require_topic(source, query.topic), CopyJournal(receiver)
+    topic = await require_topic(source, query.topic)
+    journal = CopyJournal(receiver)
     select_partitions(topic, offsets)
     destination = await require_topic(receiver, name)
     back = await Promotions(source, receiver).way_back(topic.name, name, destination)
@@ -54,7 +55,8 @@ async def translate_stored(
         if offset > journal.positions.get(key, {}).get(each, 0):
             reason = f"no copy to {name} has reached offset {offset} of {topic.name}-{each}"
             raise OperationError(FailureKind.CONFLICT, reason, "Copy first, and give the same filter here.")
-    reader, others = GroupCopy("", {topic.name: dict(offsets)}), OtherRecords(receiver, exactly_once=False)
+    reader = GroupCopy("", {topic.name: dict(offsets)})
+    others = OtherRecords(receiver, exactly_once=False)
     (found,) = await translate_groups(receiver, [reader], {key: TopicPair(topic.name, name)}, others)
     return [
         TranslatedOffset(each, offsets[each], found.offsets[name].get(each, 0)) for each in sorted(offsets)

@@ -94,7 +94,8 @@ def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: b
     """
     notes = []
     for each, kept in held.ranges.items():
-        name, offset = f"the destination {held.topic.name}-{each}", promoted.get(each, 0)
+        name = f"the destination {held.topic.name}-{each}"
+        offset = promoted.get(each, 0)
         if kept.stop < offset:
             reason = f"{name} ends at offset {kept.stop}, before the promotion's offset {offset}"
             raise OperationError(FailureKind.CONFLICT, reason, "Copy to a new topic with --as.")

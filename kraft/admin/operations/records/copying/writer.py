@@ -51,13 +51,15 @@ class CopyWriter:
             target.cluster, writing_options(target)
         )
         self._pending: list[tuple[int, int, Delivery]] = []
-        self._queued = self._size = 0
+        self._queued = 0
+        self._size = 0
         self._now = asyncio.get_running_loop().time
         self._committed_at = self._now()
 
     async def use_transactions(self) -> ErrorCode | None:
         """Fence earlier runs, and end their transaction. Returns the code of a cluster that refuses."""
-        target, plain = self._target, self._producer
+        target = self._target
+        plain = self._producer
         limits = TransactionOptions(TRANSACTION_SECONDS, target.timeout)
         self._producer = TransactionalProducer(target.cluster, self._key, plain.options, limits)
         try:
@@ -118,7 +120,10 @@ class CopyWriter:
             add_to_runs(runs.setdefault(partition, []), offset, await delivery)
         await self.store(CopyCheckpoint(positions, runs, epochs or {}, carried=carried or {}))
         count = len(self._pending)
-        self._pending, self._queued, self._size, self._committed_at = [], 0, 0, self._now()
+        self._pending = []
+        self._queued = 0
+        self._size = 0
+        self._committed_at = self._now()
         return count
 
     async def store(self, entry: CopyCheckpoint) -> None:

@@ -296,5 +296,6 @@ class RecordDecoder(NamedTuple):
             return DecodedValue(GROUPS_FORMAT, document.decode(), len(data)).cut(self.query.max_text)
 
         shown = translated_record(record)
-        key, value = decoded(record.key, shown.key), decoded(record.value, shown.value)
+        key = decoded(record.key, shown.key)
+        value = decoded(record.value, shown.value)
         return FoundRecord(self.query.topic, partition, record.offset, record.timestamp, key, value, ())

@@ -29,7 +29,8 @@ class ProtobufMessages:
         self._written = [
             (each.name, texts[each.name]) for each in compiled.files if texts and each.name in texts
         ]
-        self._pool, self._file = compiled.pool, compiled.main
+        self._pool = compiled.pool
+        self._file = compiled.main
         self._names = ", ".join(each.name for each in self._file.message_type)
         self._indexes = message_indexes(self._file, compiled.written_entries)
         self._by_indexes = {indexes: name for name, indexes in self._indexes.items()}

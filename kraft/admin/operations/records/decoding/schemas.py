@@ -140,7 +140,8 @@ async def _imports(registry: RegistryApi, schema: StoredSchema) -> dict[str, str
 def _avro_codec(schema: ParsedAvro, text: str) -> SchemaCodec:
     from kraft.schemas.avro.json_values import read_avro, write_avro
 
-    read, write = partial(read_avro, schema), partial(write_avro, schema)
+    read = partial(read_avro, schema)
+    write = partial(write_avro, schema)
     return SchemaCodec(
         ValueFormat.AVRO,
         read,

@@ -51,7 +51,8 @@ _PACED_SECONDS: Final = 0.2
 
 async def read_marks(target: Target, topic: str) -> dict[int, ReplayMarks]:
     """The marks of each partition, or no marks for a login that may not see them. Raises OperationError."""
-    group, partitions = replay_group(topic), len((await known_topic(target, topic)).partitions)
+    group = replay_group(topic)
+    partitions = len((await known_topic(target, topic)).partitions)
     with translated(), closing(Coordinator(target.cluster, CoordinatorType.GROUP, group)) as coordinator:
         try:
             return await fetch_marks(coordinator, group, topic, partitions, target.timeout)
@@ -144,7 +145,8 @@ class LetterSender(DeadLetterReplay):
         wider = {each: range(max(0, span.start - _LOOK_BACK), span.stop) for each, span in ranges.items()}
         query = RecordQuery(self.topic, uncommitted=self._uncommitted, cursor=format_cursor(wider))
         scan = await TopicScan.prepare(self._target, query)
-        topic, found = scan.resolved.topic, scan.resolved.ranges
+        topic = scan.resolved.topic
+        found = scan.resolved.ranges
         require_online(self.topic, scan.resolved.offline)
         if topic_id_of(topic) != self._previewed or any(
             found[each].start > span.start or found[each].stop < span.stop for each, span in ranges.items()

@@ -47,11 +47,13 @@ class _Selection:
     def __init__(self, dropped: Iterable[str]) -> None:
         self.ranges: dict[int, range] = {}
         self.sample: list[Match] = []
-        self.count = self.size = 0
+        self.count = 0
+        self.size = 0
         self.idle_patterns = list(dropped)
 
     def include(self, match: Match) -> None:
-        partition, offset = match[0], match[1].offset
+        partition = match[0]
+        offset = match[1].offset
         known = self.ranges.get(partition, range(offset, offset))
         self.ranges[partition] = range(min(known.start, offset), max(known.stop, offset + 1))
 
@@ -121,7 +123,9 @@ class _Letters:
         self._target = target
         self._route = route
         self._again = again
-        self._returning = self._replayed = self._merged = 0
+        self._returning = 0
+        self._replayed = 0
+        self._merged = 0
         self._failed = FailedRecords()
         self._groups: dict[str, set[str | None]] = defaultdict(set)
         self._reads_tasks = False
@@ -183,7 +187,8 @@ async def plan_replay(
     if keep_partitions and partitioner:
         raise invalid("kept partitions and a partitioner cannot be used together", "Pass one of them.")
     route = ReplayRoute(query.topic, destination, keep_partitions, keep_timestamps, partitioner, all_groups)
-    destinations, letters = _Destinations(target, route), _Letters(target, route, again=again)
+    destinations = _Destinations(target, route)
+    letters = _Letters(target, route, again=again)
     if destination is not None:
         await destinations.check_for(destination)
     query = replace(query, follow=False, max_text=_SAMPLE_TEXT)

@@ -72,9 +72,11 @@ class ReplayRoute(msgspec.Struct, frozen=True):
     def draft(self, match: Match) -> tuple[str, RecordDraft]:
         """The destination and the new record. Keys decide the partitions in a topic that is new to them."""
         partition, (_, timestamp, key, value, headers) = match
-        topic, is_kept = self.to or self.topic, self.keep_partitions
+        topic = self.to or self.topic
+        is_kept = self.keep_partitions
         if origin := self.return_of(match[1]):
-            topic, partition = origin.topic, origin.partition
+            topic = origin.topic
+            partition = origin.partition
         if self.keep_timestamps and self.is_letter(match[1]) and (failed := origin_of(headers)):
             timestamp = timestamp if failed.timestamp is None else failed.timestamp
         if origin or topic == self.topic:

@@ -70,7 +70,8 @@ async def _chosen_letters(
 ) -> AsyncGenerator[tuple[Letter, bool]]:
     """Read the plan's dead letters. Each comes with whether it is sent in spite of a mark."""
     assert plan.letters is not None
-    route, matcher = plan.route, RecordMatcher(await RecordDecoder.load(target, plan.query))
+    route = plan.route
+    matcher = RecordMatcher(await RecordDecoder.load(target, plan.query))
     async with aclosing(sender.letters()) as steps:
         async for letters in steps:
             matching = set(map(id, await matcher.matches([each.record for each in letters])))

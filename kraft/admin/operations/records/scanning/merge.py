@@ -29,7 +29,8 @@ class TimestampMerge:
         ranges = dict(self.unread)
         for partition, waiting in self.waiting.items():
             if waiting:
-                unread, offset = ranges[partition], waiting[0].offset
+                unread = ranges[partition]
+                offset = waiting[0].offset
                 ranges[partition] = (
                     range(unread.start, offset + 1) if self._backward else range(offset, unread.stop)
                 )

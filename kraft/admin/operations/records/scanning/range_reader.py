@@ -160,7 +160,8 @@ class RangeReader:
         return parts
 
     def _follow_reset(self, partition: int, offset: int) -> None:
-        wanted, name = self.unread[partition], f"{self._topic.name}-{partition}"
+        wanted = self.unread[partition]
+        name = f"{self._topic.name}-{partition}"
         if gap := range(wanted.start, min(offset, wanted.stop)):
             self._trail.add_loss(
                 f"offsets {gap[0]} to {gap[-1]} of {name} were deleted before they were read"
@@ -173,7 +174,8 @@ class RangeReader:
             self.unread[partition] = range(offset, ENDLESS)
 
     def _check_silence(self) -> None:
-        name, timeout = self._topic.name, self._target.timeout
+        name = self._topic.name
+        timeout = self._target.timeout
         if self._fetcher.recreated:
             raise OperationError(
                 FailureKind.CONFLICT, f"topic {name!r} was deleted and created again", "Start again."
@@ -184,7 +186,8 @@ class RangeReader:
 
 
 def _part(partition: int, covered: range, responses: list[LazyRecords]) -> RangePart:
-    kept, size = [], 0
+    kept = []
+    size = 0
     for records in responses:
         indexes = range(len(records))
         start, stop = (

@@ -36,7 +36,8 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     wanted = select_partitions(topic, resumed or query.partitions)
     earliest = await list_offsets(target, [topic], EARLIEST, partitions=wanted)
     firsts = {each: offset for (_, each), offset in (earliest.offsets or earliest.complete()).items()}
-    online, offline = sorted(firsts), tuple(sorted(each for _, each in earliest.failures))
+    online = sorted(firsts)
+    offline = tuple(sorted(each for _, each in earliest.failures))
     # The high watermarks come first. A later stable offset can then be lower only by an open transaction.
     highs = await offsets_at(target, topic, online, LATEST)
     ends = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
@@ -49,7 +50,8 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
             return {each: end - position.value for each, end in latest.items()}
         return latest if position == END else dict.fromkeys(online, position.value)
 
-    starts, stops = await offsets_of(query.start, ends), await offsets_of(query.until, highs)
+    starts = await offsets_of(query.start, ends)
+    stops = await offsets_of(query.until, highs)
     ranges = {}
     for each in online:
         asked = resumed[each] if resumed else range(starts[each], stops[each])
@@ -68,7 +70,8 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
 
 
 def _notes_on_positions(query: RecordQuery, end: int) -> Iterator[str]:
-    start, until = query.start, query.until
+    start = query.start
+    until = query.until
     for each in (start, until):
         if each.kind == "offset" and each.value > end and (each is start or each.value >= _LIKE_TIME):
             hint = "; write a time like 2025-01-31 or @1700000000000" if each.value >= _LIKE_TIME else ""

@@ -65,14 +65,16 @@ class TopicScan:
         self.decoder = decoder
         self._matcher = RecordMatcher(decoder)
         self.resolved = resolved._replace(notes=self._matcher.doubts + resolved.notes)
-        self.scanned = self.matched = 0
+        self.scanned = 0
+        self.matched = 0
         self.total = sum(map(len, resolved.ranges.values()))
         self.following = False
         self.is_over = False
         """Set by a caller of `sift` after its last records."""
         self.trail = ReadTrail()
         self._target = target
-        self._query = query = decoder.query
+        query = decoder.query
+        self._query = query
         self._merge = TimestampMerge(resolved.ranges, backward=query.is_backward)
         self._windows: dict[int, _Window] = {}
         self._now = asyncio.get_running_loop().time
@@ -130,7 +132,8 @@ class TopicScan:
 
     def lift_limit(self) -> None:
         """Go on beyond the query's `limit`, for a caller that discards some matches and counts by itself."""
-        self._limit, self._wanted = ENDLESS, self._query.last or ENDLESS
+        self._limit = ENDLESS
+        self._wanted = self._query.last or ENDLESS
 
     async def sift(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """Filter and count records that the caller has read, in place of `matches`."""
@@ -164,7 +167,8 @@ class TopicScan:
                     await (self._read_backward if self._query.is_backward else self._read_forward)(reader)
 
     async def _last(self) -> AsyncGenerator[list[Match]]:
-        held, size = [], 0
+        held = []
+        size = 0
         async with aclosing(self._range()) as steps:
             async for matches in steps:
                 if matches:
@@ -178,8 +182,10 @@ class TopicScan:
             yield held.pop()
 
     async def _tail(self) -> AsyncGenerator[list[Match]]:
-        query, ends = self._query, self.resolved.ends
-        count, checked_at = len(self.resolved.topic.partitions), self._now()
+        query = self._query
+        ends = self.resolved.ends
+        count = len(self.resolved.topic.partitions)
+        checked_at = self._now()
         self.following = True
         async with self._reader(fetch_size(len(ends))) as reader:
             await reader.follow(ends)
@@ -191,10 +197,8 @@ class TopicScan:
                         self.matched += len(matches)
                         yield [(part.partition, record) for record in matches]
                 if self._now() > checked_at + _METADATA_SECONDS:
-                    known, checked_at = (
-                        len((await known_topic(self._target, query.topic)).partitions),
-                        self._now(),
-                    )
+                    known = len((await known_topic(self._target, query.topic)).partitions)
+                    checked_at = self._now()
                     if not query.partitions:
                         for partition in range(count, known):
                             reader.read(partition, range(ENDLESS))
@@ -206,7 +210,8 @@ class TopicScan:
             reader.read(partition, merge.unread[partition])
         reader.pause(partition for partition, waiting in merge.waiting.items() if waiting)
         for part in await reader.poll():
-            matches, reached = [], None
+            matches = []
+            reached = None
             for records in part.steps():
                 matches += await self._filtered(records)
                 reached = records[-1].timestamp
@@ -237,9 +242,11 @@ class TopicScan:
                 window.first_timestamp = records[0].timestamp
         if part.covered.stop < window.offsets.stop:
             return
-        covered, reached = window.offsets, window.first_timestamp
+        covered = window.offsets
+        reached = window.first_timestamp
         if len(matches) == matches.maxlen:  # the next window finds the dropped matches again
-            covered, reached = range(matches[0].offset, covered.stop), matches[0].timestamp
+            covered = range(matches[0].offset, covered.stop)
+            reached = matches[0].timestamp
         self._merge.add(part.partition, covered, matches, reached)
 
     async def _filtered(self, records: LazyRecords) -> list[DecodedRecord]:

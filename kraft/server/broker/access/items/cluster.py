@@ -66,7 +66,9 @@ def _sort_topics(
     A topic whose logs are still being opened exists, and so needs no CREATE.
     """
     creates = message.allow_auto_topic_creation and call.context.configuration.auto_create_topics
-    described, created, refused = [], [], []
+    described = []
+    created = []
+    refused = []
     seen: set[UUID | str | None] = set()
     for asked in topics:
         yield

@@ -84,7 +84,8 @@ async def alter_configs(call: Screening, message: _Alter) -> Message:
 
 def _split(call: Screening, message: _Alter) -> Steps[tuple[list[Any], list[tuple[Any, Denial]]]]:
     """Check once for each key, so that each key has its line in the audit log."""
-    allowed, refused = [], []
+    allowed = []
+    refused = []
     counts: Counter[tuple[int, str]] = Counter()
     yield from in_chunks(counts.update, map(_IDENTITY, message.resources))
     for resource in message.resources:

@@ -114,7 +114,8 @@ def _split_topics(
     asked = []
     refused: _RefusedTopics = defaultdict(deque)
     for group in groups:
-        allowed, others = [], []
+        allowed = []
+        others = []
         for topic in group.topics or ():
             name = call.name_of(topic.topic_id) if by_id else topic.name
             if denial := call.check_topic(AclOperation.DESCRIBE, name):

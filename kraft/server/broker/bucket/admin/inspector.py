@@ -48,9 +48,12 @@ class Inspector:
 
     @asynccontextmanager
     async def _inspection(self, timeout: float) -> AsyncIterator[Inspection]:
-        url, key, kept = self._access.image.bucket.url, self._access.secrets_key, self._kept
+        url = self._access.image.bucket.url
+        key = self._access.secrets_key
+        kept = self._kept
         if kept is None or (kept.url, kept.secrets_key) != (url, key):
-            kept = self._kept = Inspection(url, self._access.open, key)
+            kept = Inspection(url, self._access.open, key)
+            self._kept = kept
         try:
             async with asyncio.timeout(timeout), self._slots:
                 yield kept
@@ -99,11 +102,13 @@ class Inspector:
 
     def compare_copies(self, query: CopiesQuery, is_visible: Callable[[str], bool]) -> Copies:
         """Answer COMPARE_COPIES, without a request to the store."""
-        access, image = self._access, self._access.image
+        access = self._access
+        image = self._access.image
         catalog = access.catalog if access.has_current_catalog else None
         found = []
         for name, index in query.partitions:
-            topic, replica = image.topics.get(name), access.base.replicas.get(name, index)
+            topic = image.topics.get(name)
+            replica = access.base.replicas.get(name, index)
             if topic is None or not is_visible(name):
                 continue
             remote = None if catalog is None else access.remote_log((topic.topic_id.bytes, index))
@@ -119,12 +124,14 @@ class Inspector:
 
     def repair(self, asked: Repair) -> BeyondRepair:
         """Answer REPAIR_BACKUP. A partition of which this broker has no replica any more is skipped."""
-        lost, upload_from = [], self._access.damaged
+        lost = []
+        upload_from = self._access.damaged
         for damage in asked.damages:
             replica = self._access.base.replicas.get(damage.topic, damage.partition)
             if replica is None or replica.key[0].hex() != damage.topic_id:
                 continue
-            log, start = replica.log, damage.start_offset
+            log = replica.log
+            start = damage.start_offset
             is_deleted = start < damage.end_offset <= log.start_offset
             if is_deleted:
                 continue

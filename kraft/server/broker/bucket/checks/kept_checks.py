@@ -125,7 +125,8 @@ class KeptChecks(Part):
         return not faults
 
     async def _fault(self, stores: Sequence[ObjectStore], catalog: Catalog, listing: _Listing) -> str | None:
-        read, pages = partial(read_extent, stores), set(listing.intact_pages)
+        read = partial(read_extent, stores)
+        pages = set(listing.intact_pages)
         try:
             async for extent in reached_extents(read, catalog.remote_logs(), pages):
                 is_listed_whole = listing.sizes.get(extent.object_name, 0) >= extent.position + extent.size

@@ -41,7 +41,8 @@ class KnownDamage:
             return
         if bucket.url != self._url:
             self.unrecorded = ()
-        self._url, self.recorded = bucket.url, bucket.damage
+        self._url = bucket.url
+        self.recorded = bucket.damage
         self._changed()
 
     def report(self, findings: Iterable[BucketDamage]) -> None:

@@ -90,7 +90,8 @@ class Mender(Part):
                     await self._damage.has_changed.wait()
 
     async def _record_findings(self) -> None:
-        image, findings = self._access.image, self._damage.unrecorded
+        image = self._access.image
+        findings = self._damage.unrecorded
         if findings and allows(image, Level.CHECKED_BACKUPS):
             await self._calls.command(UpdateDamage(image.bucket.url, (), findings))
             self._damage.replace_unrecorded(findings, ())
@@ -133,7 +134,8 @@ class Mender(Part):
         leadership from each other without a break, so each waits for TAKEOVER_PAUSE after its election.
         """
         base = self._access.base
-        own_id, now = base.identity.node_id, base.clock.monotonic()
+        own_id = base.identity.node_id
+        now = base.clock.monotonic()
         self._elected_at = {key: at for key, at in self._elected_at.items() if now < at + TAKEOVER_PAUSE}
         for entry in self._damage.recorded:
             key = entry.topic_id.bytes, entry.partition

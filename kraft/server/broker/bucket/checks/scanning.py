@@ -144,7 +144,8 @@ class _Scan:
         self._position = 0
 
     async def check_log(self, key: TopicIdPartition, log: RemoteLog) -> list[BucketDamage]:
-        read, faults = _reader(self._access, key), []
+        read = _reader(self._access, key)
+        faults = []
         async with aclosing(pieces_of_log(log, read)) as pieces:
             async for piece in pieces:
                 is_sampled = self._position in self._downloaded
@@ -168,7 +169,8 @@ async def first_fault(
     access: BucketAccess, key: TopicIdPartition, log: RemoteLog, offsets: range, *, not_before: int = 0
 ) -> Fault | None:
     """Download the segments of a range until one is bad. Skips segments that begin below `not_before`."""
-    read, is_first = _reader(access, key), True
+    read = _reader(access, key)
+    is_first = True
     async with aclosing(pieces_of_log(log, read, offsets.start)) as pieces:
         async for found in pieces:
             # The range may begin inside the first segment, which is no overlap of two segments.

@@ -50,7 +50,8 @@ class Scrubber(Part):
         self._on_request = asyncio.Lock()
         self._started_at = self._now()
         self._scanned_at: float | None = None
-        self._suspects_due_at = self._retry_at = self._started_at
+        self._suspects_due_at = self._started_at
+        self._retry_at = self._suspects_due_at
         self._examined: set[str] = set()
         """The suspects of the last scan. Clients retry their reads, which must not cause further scans."""
         self._sample: int | None = None
@@ -103,7 +104,8 @@ class Scrubber(Part):
 
     async def _scan_what_is_due(self) -> None:
         damage = self._access.damage
-        is_regular, suspects = self._is_regular_scan_due(self._now()), frozenset(damage.suspects)
+        is_regular = self._is_regular_scan_due(self._now())
+        suspects = frozenset(damage.suspects)
         if self._access.image.bucket.url and await self._has_catalogs():
             await self._scan(self._next_sample() if is_regular else range(0), suspects)
         damage.suspects -= suspects
@@ -128,7 +130,8 @@ class Scrubber(Part):
 
     async def check_on_request(self, timeout: float) -> str | None:
         """Ask the store, for a command. Returns the cause if the store does not answer within `timeout`."""
-        url, has_answered = self._access.image.bucket.url, False
+        url = self._access.image.bucket.url
+        has_answered = False
         if not url:
             return None
         try:

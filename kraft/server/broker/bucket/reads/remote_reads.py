@@ -31,7 +31,9 @@ class RemoteReads(Part):
     """`requests`, `errors` and `bytes` count the reads of the bucket that readers of records have caused."""
 
     def __init__(self, access: BucketAccess) -> None:
-        self.requests = self.errors = self.bytes = 0
+        self.requests = 0
+        self.errors = 0
+        self.bytes = 0
         self._access = access
         self._now = access.base.clock.monotonic
         self._has_work = asyncio.Event()
@@ -97,5 +99,6 @@ class RemoteReads(Part):
     def _counted(self, error: BucketError) -> BucketError:
         """The error without its traceback, which may have the bytes of a segment."""
         self.errors += 1
-        error.__cause__ = error.__context__ = None
+        error.__cause__ = None
+        error.__context__ = None
         return error.with_traceback(None)

@@ -59,7 +59,8 @@ class LogBuilds(Part):
         self._tasks = OwnedTasks(access.base.on_failure)
         self._jobs: dict[TopicIdPartition, _Job] = {}
         self._queue: deque[TopicIdPartition] = deque()
-        self._running = self._downloaded = 0
+        self._running = 0
+        self._downloaded = 0
         self._sources: dict[tuple[tuple[str, ...], str], RestoreSource] = {}
         self._problems: dict[str, str] = {}
         self._due = asyncio.Event()
@@ -87,8 +88,10 @@ class LogBuilds(Part):
                 job.build.abandon()
 
     async def _build_all(self) -> None:
-        unbuilt, now = self._base.replicas.unbuilt, self._base.clock.monotonic
-        logged_at, logged = now(), 0
+        unbuilt = self._base.replicas.unbuilt
+        now = self._base.clock.monotonic
+        logged_at = now()
+        logged = 0
         while unbuilt or self._jobs:
             # A coordinator would take a topic that is not imported yet for deleted.
             if not self._base.metadata.image.restore.is_pending and not self._base.replicas.has_unopened_logs:
@@ -97,7 +100,8 @@ class LogBuilds(Part):
                 done = self._downloaded + sum(job.build.done for job in self._jobs.values())
                 if done + len(unbuilt) != logged:
                     Events("restore").info("restore.progress", downloaded_bytes=done, logs_left=len(unbuilt))
-                logged_at, logged = now(), done + len(unbuilt)
+                logged_at = now()
+                logged = done + len(unbuilt)
             await asyncio.sleep(REVIEW_INTERVAL * (1 + len(unbuilt) // MANY_LOGS))
         self._sources.clear()
         self._downloaded = 0
@@ -154,7 +158,8 @@ class LogBuilds(Part):
             self._running += 1
 
     def _attempt_ended(self, job: _Job, _: object) -> None:
-        job.task, job.retry_at = None, self._base.clock.monotonic() + job.backoff.next()
+        job.task = None
+        job.retry_at = self._base.clock.monotonic() + job.backoff.next()
         self._running -= 1
         self._start_next()
 

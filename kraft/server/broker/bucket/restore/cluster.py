@@ -77,7 +77,8 @@ class ClusterRestore:
 
     async def _import(self) -> None:
         url, point = await self._open()
-        catalog, image = point.catalog, point.image
+        catalog = point.catalog
+        image = point.image
         await self._send(first_command(url, catalog, point.newest, self._base.clock.wall_ms()))
         if self._base.metadata.image.restore.catalog != str(catalog.name):
             return  # another broker has chosen first
@@ -129,7 +130,8 @@ class ClusterRestore:
                 )
 
     async def _open(self) -> tuple[str, OpenedPoint]:
-        begun, value = self._base.metadata.image.restore, self._base.configuration.value
+        begun = self._base.metadata.image.restore
+        value = self._base.configuration.value
         store = await self._access.open(begun.url or self._url)
         names = await list_catalogs(store, with_kept=True)
         point = begun.catalog or str(value(RESTORE_POINT) or "")

@@ -56,15 +56,19 @@ class LogBuild:
 
     def abandon(self) -> None:
         """Give up the unfinished files. No `advance` may be running."""
-        builder, directory = self._builder, self._directory
-        self._builder, self._directory, self.done = None, "", 0
+        builder = self._builder
+        directory = self._directory
+        self._builder = None
+        self._directory = ""
+        self.done = 0
         if builder is not None:
             builder.abandon()
         if directory:
             self._directories.built.discard(directory)
 
     async def _build(self) -> None:
-        state, access = self._state, self._access
+        state = self._state
+        access = self._access
         named = access.base.configuration.current_value(access.image, SKIP_DAMAGED)
         skips = isinstance(named, tuple) and self.topic in named
         catalog = await self._source.catalog()
@@ -78,7 +82,8 @@ class LogBuild:
                 await _in_thread(
                     partial(builder.skip, span) if data is None else partial(builder.add, span, data)
                 )
-                self._next_offset, self.done = span.next_offset, self.done + span.size
+                self._next_offset = span.next_offset
+                self.done = self.done + span.size
                 if data is None:
                     Events("restore").error(
                         "restore.skipped",
@@ -91,7 +96,8 @@ class LogBuild:
         committed = await self._committed_producers(builder, skips=skips)
         checkpoints = await _in_thread(partial(builder.finish, committed))
         self._directories.built.add(state.topic_id, self._index, self._directory, checkpoints)
-        self._builder, self._directory = None, ""
+        self._builder = None
+        self._directory = ""
 
     async def _committed_producers(self, builder: LogBuilder, *, skips: bool) -> frozenset[int] | None:
         """The producers whose open transactions the log commits. The log aborts the other transactions.

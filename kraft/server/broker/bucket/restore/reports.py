@@ -78,10 +78,12 @@ class BuildReports(Part):
             self._led_since.clear()
 
     def _report(self, replica: LocalReplica) -> BuiltPartition | None:
-        role, topic = replica.role, self._topics.find(replica.key[0])
+        role = replica.role
+        topic = self._topics.find(replica.key[0])
         if not isinstance(role, LeaderRole) or topic is None or not topic.awaits_log(replica.index):
             return None
-        now, image = self._base.clock.monotonic(), self._base.metadata.image
+        now = self._base.clock.monotonic()
+        image = self._base.metadata.image
         waits_for_all_followers = now < self._led_since.setdefault(replica.key, now) + FOLLOWER_WAIT
         lacking = [broker for broker, follower in role.followers.items() if follower.end_offset < 0]
         # A follower in the ISR could be elected with an empty log, so the restore waits for that follower.

@@ -50,7 +50,8 @@ class RestoreSource:
         self._catalog: Catalog | None = None
         self._committed: frozenset[int] | None = None
         self._mirrored: frozenset[UUID] | None = None
-        self._loading, self._scanning = asyncio.Lock(), asyncio.Lock()
+        self._loading = asyncio.Lock()
+        self._scanning = asyncio.Lock()
         self._large = asyncio.Semaphore(LARGE_TOGETHER)
 
     async def catalog(self) -> Catalog:
@@ -107,7 +108,8 @@ class RestoreSource:
                     if span.next_offset > offset:
                         reads.append((span, asyncio.create_task(self.read(span.content, skips=skips))))
                     continue
-                span, data = reads[0][0], await reads[0][1]
+                span = reads[0][0]
+                data = await reads[0][1]
                 reads.popleft()
                 if span.height and data is not None:
                     waiting.extendleft(reversed(read_with({span.content: data}.__getitem__, children(span))))
@@ -145,7 +147,8 @@ class RestoreSource:
                 async with contextlib.aclosing(self.segments(log.spans, 0, skips=skips)) as segments:
                     async for span, data in segments:
                         if data is None:  # the lost segment may have completed any of the commits so far
-                            prepared, has_skipped = {}, True
+                            prepared = {}
+                            has_skipped = True
                         else:
                             await asyncio.to_thread(_note_commits, prepared, data, span.next_offset)
                 committed.update(prepared.values())

@@ -53,7 +53,8 @@ class TopicRestores:
             raise KafkaError(ErrorCode.INVALID_REQUEST, str(error)) from None
 
     async def _restore(self, asked: RestoreTopic) -> RestoredTopic:
-        base, url = self._access.base, self._access.image.bucket.url
+        base = self._access.base
+        url = self._access.image.bucket.url
         if not url:
             raise BucketError(f"the cluster has no bucket. Set {STORE_URL}")
         choice = await self._choose(url, asked)
@@ -98,7 +99,8 @@ class TopicRestores:
         self, own_url: str, saved_image: MetadataImage, topic: str
     ) -> tuple[IcebergTableRecord | None, str | None]:
         """The record of the new topic's Iceberg table, or the reason why the saved table does not return."""
-        access, saved = self._access, saved_tables(saved_image).get(topic)
+        access = self._access
+        saved = saved_tables(saved_image).get(topic)
         if saved is None:
             return None, None
         url = await url_of_files(await access.open(own_url), saved_image, saved)

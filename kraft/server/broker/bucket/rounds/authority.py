@@ -19,7 +19,8 @@ async def authority_to_save(access: BucketAccess, before: Catalog | None) -> byt
     The encryption is deterministic, so the result differs from that of `before` only after a change of the
     authority or of the key. A coordinator that has no readable authority passes the earlier one on.
     """
-    read_authority, key = access.base.configuration.read_authority, access.secrets_key
+    read_authority = access.base.configuration.read_authority
+    key = access.secrets_key
     authority = await asyncio.to_thread(read_authority) if read_authority and key else None
     if authority is None or not key:
         return None if before is None else before.authority

@@ -37,7 +37,8 @@ class CatalogRoom:
     @contextlib.asynccontextmanager
     async def set_aside(self, number: int, before: Catalog | None) -> AsyncIterator[bool]:
         """Occupy the room during the uploads. Gives False if not even the placeholder fits."""
-        base, size = self._access.base, self._needed_bytes
+        base = self._access.base
+        size = self._needed_bytes
         kept_from_ms = base.directories.expiry.now_ms() - base.configuration.current(
             self._access.image, BACKUP_RETENTION
         )
@@ -47,7 +48,8 @@ class CatalogRoom:
         if not size:
             yield True
             return
-        store, name = await self._access.store(), data_name(number, self._access.token())
+        store = await self._access.store()
+        name = data_name(number, self._access.token())
         try:
             await store.put(name, bytes(size))
         except StoreFullError:

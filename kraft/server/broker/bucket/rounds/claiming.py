@@ -35,10 +35,12 @@ class Claiming(Part):
 
     async def run(self) -> None:
         """See `Part`."""
-        backoff, now = Backoff(FIRST_PAUSE, LONGEST_PAUSE), self._access.base.clock.monotonic
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        now = self._access.base.clock.monotonic
         began = now()
         while True:
-            seen, pause = self._inputs(), None
+            seen = self._inputs()
+            pause = None
             try:
                 problem = await self._settle()
                 backoff.reset()
@@ -60,7 +62,8 @@ class Claiming(Part):
 
     async def _settle(self) -> str | None:
         """Set the bucket if that is due. Returns a line if this broker's own value does not count."""
-        image, own = self._access.image, self._access.configured_url
+        image = self._access.image
+        own = self._access.configured_url
         url = wanted_url(image, own)
         if url != image.bucket.url and not move_target(image):  # a move is the job of `Moving`
             require(image, Level.BUCKET, STORE_URL)

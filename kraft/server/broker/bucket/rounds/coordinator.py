@@ -180,7 +180,8 @@ class Tenure:
 
     def _note(self, problems: dict[str, str], absences: dict[str, str]) -> None:
         """A problem counts from its second round on, since each start or stop of a broker may fail one."""
-        now, lines = self._now(), problems | absences
+        now = self._now()
+        lines = problems | absences
         for subject, since in self._failing_since.items():
             if subject not in absences or now - since >= ABSENT_AFTER:
                 self._access.note_problem(subject, lines.get(subject))

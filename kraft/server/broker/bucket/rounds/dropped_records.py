@@ -43,7 +43,8 @@ def dropped_ranges(
 ) -> Iterator[DroppedRange]:
     """The tiered records of `before` that the newly uploaded `logs` replace."""
     for key, new in logs.items():
-        old, topic = before.remote_log(key), image.topics.find(key[0])
+        old = before.remote_log(key)
+        topic = image.topics.find(key[0])
         if old is None or topic is None or topic.mirrored is not None:
             continue
         has_only_grown = old.epochs == new.epochs and old.end_offset <= new.end_offset

@@ -114,7 +114,8 @@ class LastRounds(Part):
 
     async def close(self) -> None:
         """Name the records that no running broker will upload. Producers may have gone on until now."""
-        image, local_id = self._access.image, self._base.identity.node_id
+        image = self._access.image
+        local_id = self._base.identity.node_id
         missing: dict[str, int] = {}
         if image.bucket.url:
             for replica in self._base.replicas:
@@ -206,7 +207,8 @@ class LastRounds(Part):
 
         Returns whether a catalog `has_all` by the deadline.
         """
-        access, now = self._access, self._base.clock.monotonic
+        access = self._access
+        now = self._base.clock.monotonic
 
         def awaits_repair() -> bool:
             return any(entry.end_offset > entry.leader_start for entry in self._damage_of(topics))
@@ -234,7 +236,8 @@ class LastRounds(Part):
                         request = asyncio.create_task(self._request_restore_point())
         except TimeoutError:
             if access.image.bucket.next_number == first_number:
-                self._stalled_number, self._stalled_at = first_number, now()
+                self._stalled_number = first_number
+                self._stalled_at = now()
             return is_saved
         finally:
             request.cancel()

@@ -142,7 +142,8 @@ class RoundMember(Part):
         return await self._base.turns.finish(self._changes(upload, uploaded))
 
     def _changes(self, upload: Upload, uploaded: Mapping[TopicIdPartition, Uploaded]) -> Steps[Uploads]:
-        changes, catalog = Uploads(), self._access.catalog
+        changes = Uploads()
+        catalog = self._access.catalog
         for key in upload.partitions:
             found = uploaded.get(key)
             if found is None or not found.is_complete:

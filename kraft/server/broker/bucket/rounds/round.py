@@ -113,8 +113,10 @@ class RoundRunner:
 
     async def run(self, ticket: str) -> Result:
         """One round. A `ticket` means that somebody waits for the point. Raises BucketError, KafkaError."""
-        access, finish = self._access, self._base.turns.finish
-        self.problems, self.absences = {}, {}
+        access = self._access
+        finish = self._base.turns.finish
+        self.problems = {}
+        self.absences = {}
         self._has_left_clone &= self._guard.sees_clone
         if ticket:  # the point must have each change of the metadata from before the request
             await self._calls.command(ConfirmMetadata())
@@ -199,7 +201,9 @@ class RoundRunner:
 
     async def _replace_lost(self, image: MetadataImage) -> None:
         """Find a substitute for the committed catalog, by the three cases of `lost_catalog`."""
-        lost, number, finish = image.bucket.catalog, image.bucket.next_number, self._base.turns.finish
+        lost = image.bucket.catalog
+        number = image.bucket.next_number
+        finish = self._base.turns.finish
         remains, _ = await self._calls.ask_each(REMAINS, dict.fromkeys(serving_brokers(image), lost))
         copies = [reply.catalog for reply in remains.values() if reply.catalog]
         if copies:
@@ -330,7 +334,8 @@ class RoundRunner:
         topics: dict[bytes, CatalogTopic],
     ) -> None:
         """Put a catalog, and commit it. Its number skips past the catalogs of a clone, if there are any."""
-        access, key = self._access, self._access.secrets_key
+        access = self._access
+        key = self._access.secrets_key
         expected = name.number
         token = successor_mark(image.bucket) + name.token
         name = name._replace(number=max(expected, self._least_number), token=token)

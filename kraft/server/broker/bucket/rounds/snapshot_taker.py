@@ -37,7 +37,8 @@ class SnapshotTaker:
 
         Each of these brokers had the metadata up to `poll_offset` when it answered.
         """
-        base, token = self._base, self._access.token()
+        base = self._base
+        token = self._access.token()
         others = polled.keys() - {base.identity.node_id}
         now = base.clock.monotonic()
         slow = {broker_id for broker_id in others if self._slow_until.get(broker_id, now) > now}

@@ -81,10 +81,12 @@ class BackupState:
         return round((self._base.clock.monotonic() - self._current_at) * 1000)
 
     async def _note(self, outcome: Outcome) -> None:
-        now, self._lags = self._base.clock.monotonic(), outcome.lags
+        now = self._base.clock.monotonic()
+        self._lags = outcome.lags
         is_log_due = now >= self._log_at and bool(self._lags)
         if outcome.age is not None:
-            self._current_at, self._log_at = now - outcome.age, inf
+            self._current_at = now - outcome.age
+            self._log_at = inf
         elif self._log_at == inf:
             self._log_at = now + LOG_AFTER
         elif is_log_due and is_coordinator(self._access.image, self._base.identity.node_id):
@@ -95,7 +97,8 @@ class BackupState:
         self, is_visible: IsVisible, *, only_delays: bool = False
     ) -> tuple[BackupProblem, ...]:
         own = self._access.problem_lines(only_delays=only_delays)
-        problems, image = await gather_problems(self._base, own, only_delays=only_delays), self._access.image
+        problems = await gather_problems(self._base, own, only_delays=only_delays)
+        image = self._access.image
         if image.bucket.url and (coordinator := coordinator_of(image)) is not None:
             for lag in self._lags:
                 line = lag.line(names_topic=is_visible(lag.topic))
@@ -138,7 +141,9 @@ class BackupState:
         with contextlib.suppress(BucketError, TimeoutError):  # the problems have the cause
             async with asyncio.timeout(STATUS_TIMEOUT):
                 await self._access.current_catalog()
-        image, catalog, current = self._access.image, self._access.catalog, self._base.configuration.current
+        image = self._access.image
+        catalog = self._access.catalog
+        current = self._base.configuration.current
         schedule = {period: current(image, keep_key(period)) for period in KEEP_PERIODS}
         return BackupStatus(
             url=image.bucket.url or None,
@@ -159,10 +164,13 @@ class BackupState:
 
     def _topics(self, image: MetadataImage, is_visible: IsVisible) -> Steps[list[TopicInBucket]]:
         saved = self._access.catalog.topics if self._access.catalog else {}
-        topics, is_moving = [], bool(move_target(image))
+        topics = []
+        is_moving = bool(move_target(image))
         for topic in image.topics:
             yield
-            restored, found, size = topic.restored, saved.get(topic.topic_id.bytes), 0
+            restored = topic.restored
+            found = saved.get(topic.topic_id.bytes)
+            size = 0
             if not (image.bucket.url or restored) or not is_visible(topic.name):
                 continue
             if found:
@@ -182,7 +190,8 @@ class BackupState:
         self, ticket: str, is_visible: IsVisible, *, despite_damage: bool = False
     ) -> CreatedBackup:
         """Answer CREATE_BACKUP. Raises KafkaError if the cluster has no bucket, and is not about to."""
-        image, created = self._access.image, CreatedBackup(ticket)
+        image = self._access.image
+        created = CreatedBackup(ticket)
         if not image.bucket.url:
             await self._check_wanted(is_visible)
         try:

@@ -110,7 +110,8 @@ async def _retained_logs(
     remains: Mapping[int, Remains],
 ) -> dict[TopicIdPartition, RemoteLog]:
     """The logs of `own` that `other` must not replace. Keeps each catalog whose records are left out."""
-    base, retained = access.base, {}
+    base = access.base
+    retained = {}
     left_in_own: list[DroppedRange] = []
     left_in_other: list[DroppedRange] = []
     async for key, own_log in in_turns(own.keyed_logs(), base.clock):
@@ -144,7 +145,8 @@ async def _commit(
     retained: Mapping[TopicIdPartition, RemoteLog],
 ) -> None:
     """Write a partial catalog beyond `other`, with the logs of `other` except for those `retained`."""
-    bucket, finish = image.bucket, access.base.turns.finish
+    bucket = image.bucket
+    finish = access.base.turns.finish
     snapshot = await finish(judge(image, {}, ()))
     topics = await finish(
         rounds.catalog_topics(snapshot, own, lambda key: retained.get(key) or other.remote_log(key))

@@ -49,7 +49,9 @@ class CatalogFollower:
         self._once_left_out: set[bytes] = set()
         """The existing topics that have had `backup.enable=false` since this broker's start."""
         self._loading = asyncio.Lock()
-        self._own_due, self._sources_due, self._logs_due = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._own_due = asyncio.Event()
+        self._sources_due = asyncio.Event()
+        self._logs_due = asyncio.Event()
 
     @property
     def _is_current(self) -> bool:
@@ -57,7 +59,8 @@ class CatalogFollower:
 
     def follow(self, image: MetadataImage) -> None:
         """Follow an image, before the replicas do."""
-        before, self._image = self._image, image
+        before = self._image
+        self._image = image
         if image.topics is not before.topics:
             records = (record for _, record in image.topics.restored())
             self._restored = {record.topic_id.bytes: record for record in records if record.needs_objects}
@@ -87,7 +90,8 @@ class CatalogFollower:
 
     def _take_offered(self) -> None:
         if self._offered is not None and str(self._offered.name) == self._image.bucket.catalog:
-            self.catalog, self._offered = self._offered, None
+            self.catalog = self._offered
+            self._offered = None
             self._logs_due.set()
 
     def remote_log(self, key: TopicIdPartition) -> RemoteLog | None:
@@ -116,11 +120,13 @@ class CatalogFollower:
         backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
         while True:
             due.clear()
-            problem, pause = None, None
+            problem = None
+            pause = None
             try:
                 await load()
             except BucketError as error:
-                problem, pause = str(error), backoff.next()
+                problem = str(error)
+                pause = backoff.next()
             else:
                 backoff.reset()
             self._note_problem(subject, problem)
@@ -135,7 +141,8 @@ class CatalogFollower:
             async with lock:
                 if self._is_current or lock is not self._loading:
                     continue
-                bucket, before = self._image.bucket, self.catalog
+                bucket = self._image.bucket
+                before = self.catalog
                 catalog = await read_catalog(await self._stores.open(bucket.url), bucket.catalog)
                 if lock is self._loading and self.catalog is before:  # else the result is stale
                     self.catalog = catalog

@@ -39,7 +39,8 @@ class OpenStores:
     def configure(self, settings: Mapping[str, str]) -> None:
         """Use these `object.storage.*` keys from now on."""
         if settings != self.settings:
-            self.settings, self._open = settings, {}
+            self.settings = settings
+            self._open = {}
 
     async def open(self, url: str) -> ObjectStore:
         """The store of any URL."""
@@ -56,7 +57,8 @@ class OpenStores:
         """Put the marker `owner` into an unused prefix."""
         store = await self._open_for_writes(url)
         await claim_prefix(store, owner)
-        self._owned, self._seen_at = store, self._now()
+        self._owned = store
+        self._seen_at = self._now()
 
     async def owned(self, url: str, owner: str) -> ObjectStore:
         """The store of a URL, if it has the marker `owner`."""
@@ -64,7 +66,9 @@ class OpenStores:
         if is_old or self._owned is None or self._owned is not self._open.get(url):
             store = await self._open_for_writes(url)
             await check_owner(store, owner)
-            self._owned, self._seen_at, self.is_doubted = store, self._now(), False
+            self._owned = store
+            self._seen_at = self._now()
+            self.is_doubted = False
         return self._owned
 
     async def _open_for_writes(self, url: str) -> ObjectStore:

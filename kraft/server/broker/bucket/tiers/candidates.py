@@ -53,7 +53,8 @@ class Candidates(Part):
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._is_due.wait()
-                watch, backoff = group.create_task(self._watch()), Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+                watch = group.create_task(self._watch())
+                backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
                 while self._waiting:
                     await self._compare_all()
                     await asyncio.sleep(backoff.next())
@@ -62,7 +63,9 @@ class Candidates(Part):
                 self._access.note_problem(_SUBJECT, None)
 
     async def _compare_all(self) -> None:
-        access, waiting, problem = self._access, tuple(self._waiting), None
+        access = self._access
+        waiting = tuple(self._waiting)
+        problem = None
         try:
             if access.image.bucket.url:  # the last commit may be lost, or the metadata old
                 await adopt_newer_catalog(access, self._calls)
@@ -101,7 +104,9 @@ class Candidates(Part):
 
     async def _take_remote_log(self, replica: LocalReplica, remote: RemoteLog) -> bool:
         """False if the candidacy or the catalog has changed meanwhile."""
-        candidacy, end, is_taken = self._waiting[replica], replica.log.end_offset, False
+        candidacy = self._waiting[replica]
+        end = replica.log.end_offset
+        is_taken = False
         producers = await self._producers(replica, remote)
 
         def is_current() -> bool:
@@ -145,7 +150,8 @@ class Candidates(Part):
     def _check_patience(self, replica: LocalReplica) -> None:
         if (candidacy := self._candidacy(replica)) is None:
             return
-        base, known = self._base, self._access.remote_log(replica.key)
+        base = self._base
+        known = self._access.remote_log(replica.key)
         remote = known if known and best_copy.is_ahead(known, replica) else self._remote_log(replica)
         is_early = base.clock.monotonic() < candidacy.since + best_copy.BRIEF_WAIT
         waits = is_early or best_copy.needs_store(replica, candidacy.image, remote)

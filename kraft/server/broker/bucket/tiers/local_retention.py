@@ -52,7 +52,8 @@ def _limit(access: BucketAccess, replica: LocalReplica) -> int:
 
 
 def _choose(access: BucketAccess, replica: LocalReplica) -> DueSegments | Busy | Load | None:
-    log, directories = replica.log, access.base.directories
+    log = replica.log
+    directories = access.base.directories
     if not (limit := _limit(access, replica)):
         return None
     is_tight = directories.reserve.volume_of(log.directory).is_tight

@@ -55,7 +55,9 @@ class LogStarts(Part):
         while True:
             await self._is_due.wait()
             self._is_due.clear()
-            spared, self._spared, problem = self._spared, None, None
+            spared = self._spared
+            self._spared = None
+            problem = None
             async for replica in in_turns(filter(_is_tiered, self._base.replicas), self._base.clock):
                 try:
                     self._follow_catalog(replica)
@@ -76,7 +78,10 @@ class LogStarts(Part):
             adopt_start(replica, remote)
 
     async def _expire(self, replica: LocalReplica, spared: SparedRecords) -> None:
-        role, log, config, tasks = replica.role, replica.log, replica.log.config, spared.tasks
+        role = replica.role
+        log = replica.log
+        config = replica.log.config
+        tasks = spared.tasks
         if not isinstance(role, LeaderRole):
             return
         limit = min(replica.deletable_end(), spared.offsets.get(replica.key, log.end_offset))

@@ -77,12 +77,14 @@ class DeletionGuard(Part):
 
     async def run(self) -> None:
         """See `Part`."""
-        backoff, watched_url = Backoff(FIRST_PAUSE, LONGEST_PAUSE), ""
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
+        watched_url = ""
         while True:
             duty = self._duty()
             url, period_ms, retention_ms = duty
             if url != watched_url:
-                self._foreign, watched_url = ForeignSigns(self._broker_id), url
+                self._foreign = ForeignSigns(self._broker_id)
+                watched_url = url
                 self._note_deletion(None)
             pause = period_ms / 1000 if url else None
             failure = None

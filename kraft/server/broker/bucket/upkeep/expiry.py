@@ -66,10 +66,12 @@ class Expiry:
         The delay lets one listing of the bucket serve many catalogs. A full bucket cannot wait so long, so
         the delay is shorter while the newest catalog is partial.
         """
-        image, base = self._access.image, self._access.base
+        image = self._access.image
+        base = self._access.base
         newest = CatalogName.parse(image.bucket.catalog)
         if self._keeping.has_released:
-            self._keeping.has_released, self._next_catalog_ms = False, 0
+            self._keeping.has_released = False
+            self._next_catalog_ms = 0
         if self._next_catalog_ms is None and newest and image.bucket.catalog != self._listed_catalog:
             self._next_catalog_ms = newest.time_ms
         retention_ms = base.configuration.current(image, BACKUP_RETENTION)
@@ -140,7 +142,8 @@ class Expiry:
             for name in names
             if name.time_ms > (kept_from_ms if name.is_whole else partial_from_ms)
         )
-        self._listed_catalog, self._next_catalog_ms = bucket.catalog, min(young, default=None)
+        self._listed_catalog = bucket.catalog
+        self._next_catalog_ms = min(young, default=None)
 
     async def _list_points(self, store: ObjectStore) -> tuple[list[CatalogName], set[CatalogName]]:
         """As `Keeping.list_points`, after the deletion of the catalogs that releases have left behind."""
@@ -165,7 +168,8 @@ class Expiry:
 
     async def _objects_in_use(self) -> set[str]:
         """The objects that the catalog in memory names itself, without its index pages."""
-        catalog, in_use = self._access.catalog, set[str]()
+        catalog = self._access.catalog
+        in_use = set[str]()
         async for log in in_turns(catalog.remote_logs() if catalog else (), self._access.base.clock):
             in_use.update(span.content.object_name for span in log.spans)
             in_use.update(layer.object_name for layer in log.producer_layers)

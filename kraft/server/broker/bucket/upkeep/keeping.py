@@ -170,7 +170,8 @@ class Keeping(Part):
 
     async def follow_schedule(self) -> None:
         """Apply `backup.keep.*` when a new period has its first point. Raises BucketError, KafkaError."""
-        access, image = self._access, self._access.image
+        access = self._access
+        image = self._access.image
         newest = CatalogName.parse(image.bucket.restore_point)
         counts = {name: access.base.configuration.current(image, keep_key(name)) for name in KEEP_PERIODS}
         if counts != self._counts:
@@ -243,11 +244,13 @@ class Keeping(Part):
         self, store: ObjectStore, names: Sequence[CatalogName], number: int, name: str
     ) -> CatalogName:
         """Store a copy of the catalog `number`. Damage raises an error of `BAD_OBJECT`."""
-        attempts, bucket = attempts_at(names, number), self._access.image.bucket
+        attempts = attempts_at(names, number)
+        bucket = self._access.image.bucket
         # The newest catalog has no successor that would tell it from a failed attempt, or from a clone's.
         committed = (attempt for attempt in attempts if str(attempt) == bucket.catalog)
         source = attempts[0] if attempts[0].kept_as else next(committed, attempts[0])
-        object_number = self._repacking.used_number = self._access.image.bucket.next_number
+        object_number = self._access.image.bucket.next_number
+        self._repacking.used_number = object_number
         catalog = await self._repacked(store, await read_catalog(store, str(source)), object_number)
         copy = replace(catalog, name=source.kept_copy(self._access.token(), name))
         data = await asyncio.to_thread(encode_catalog, copy)

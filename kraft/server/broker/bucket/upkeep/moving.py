@@ -62,7 +62,8 @@ class Moving(Part):
 
     async def run(self) -> None:
         """See `Part`."""
-        access, events = self._access, Events("broker")
+        access = self._access
+        events = Events("broker")
         while True:
             while (urls := self._wanted_move()) is None:
                 await access.base.metadata.changed()
@@ -126,7 +127,8 @@ class _Move:
             await self._switch(copy, (await self._calls.confirmed_image()).bucket)
 
     async def _catch_up(self, copy: ObjectCopy) -> None:
-        now, last_duration = self._access.base.clock.monotonic, inf
+        now = self._access.base.clock.monotonic
+        last_duration = inf
         while last_duration > QUICK_COPY:
             await self._progress.compare_with(await self._access.open(self._new_url))
             began = now()

@@ -48,7 +48,10 @@ class Repacking:
 
     def restart(self) -> None:
         """Forget the work of an earlier time as coordinator."""
-        self._work = self._finished_ms = self._surveyed = self._damage = None
+        self._work = None
+        self._finished_ms = None
+        self._surveyed = None
+        self._damage = None
         self._access.note_problem(_PROBLEM, None)
 
     @property
@@ -63,7 +66,8 @@ class Repacking:
 
     async def survey_if_due(self) -> None:
         """Raises BucketError. No request is made while the catalog is the one of the last survey."""
-        access, catalog = self._access, self._access.catalog
+        access = self._access
+        catalog = self._access.catalog
         if catalog is None or self.has_work or any(access.image.topics.restored()):
             return
         now_ms = access.base.directories.expiry.now_ms()
@@ -73,12 +77,15 @@ class Repacking:
             return
         store = await access.store()
         work = await survey(store, partial(read_extent, [store]), catalog)
-        self._surveyed, self._surveyed_ms, self._damage = catalog.name, now_ms, None
+        self._surveyed = catalog.name
+        self._surveyed_ms = now_ms
+        self._damage = None
         self._note_left(work)
 
     async def step(self, number: int, topics: dict[bytes, CatalogTopic]) -> Repacked:
         """Do some work for the catalog `number`. A failure leaves the topics as they are."""
-        access, work = self._access, self._work
+        access = self._access
+        work = self._work
         if work is None:
             return Repacked(topics)
         current = partial(access.base.configuration.current, access.image)

@@ -42,13 +42,16 @@ class TableExpiry:
         """
         if not image.iceberg_tables:
             return
-        now, oldest_number = TablesAt.of(image), image.bucket.expired_below
+        now = TablesAt.of(image)
+        oldest_number = image.bucket.expired_below
         names = set(filter(None, map(CatalogName.parse, roots)))
         # A cluster whose metadata went back adopts the newest catalog as a revival. Its tables go on from
         # their older versions, which the next catalog is the first to name.
         revived = {name.number for name in names if str(name) in image.bucket.revivals} | {oldest_number}
         names.update(name for name in listed if name.number - 1 in revived and not name.kept_as)
-        oldest, later, kept = list[TablesAt](), [now], list[TablesAt]()
+        oldest = list[TablesAt]()
+        later = [now]
+        kept = list[TablesAt]()
         for name in sorted(names):
             saved = await asyncio.to_thread(metadata_of, await read_catalog(store, str(name)), None)
             if name.kept_as or name.number < oldest_number:
@@ -80,7 +83,9 @@ async def sweep_folder(
     store: ObjectStore, folder: str, plan: FolderPlan, now: TablesAt, oldest: Sequence[TablesAt]
 ) -> None:
     """Delete the files that a plan does not need. Raises BucketError."""
-    versions, histories, needed = TableVersions(store, folder), [], set[str]()
+    versions = TableVersions(store, folder)
+    histories = []
+    needed = set[str]()
     for metadata, must_exist in sorted(plan.histories):
         try:
             histories.append(await versions.history(metadata))

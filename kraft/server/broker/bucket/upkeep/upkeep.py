@@ -41,7 +41,8 @@ class Upkeep(Part):
 
     async def run(self) -> None:
         """See `Part`."""
-        access, calls = self._access, self._calls
+        access = self._access
+        calls = self._calls
         async with asyncio.TaskGroup() as group:
             group.create_task(
                 self._serve("expiry", lambda: Expiry(access, calls, self._keeping, self._guard).run_if_due)
@@ -67,14 +68,17 @@ class Upkeep(Part):
             await self._repeat(self._access.coordinated_url, subject, new_work())
 
     async def _repeat(self, url: str, subject: str, work: Callable[[], Awaitable[None]]) -> None:
-        access, intervals = self._access, 1
+        access = self._access
+        intervals = 1
         while access.coordinated_url == url:
             try:
                 await work()
-                problem, intervals = None, 1
+                problem = None
+                intervals = 1
             except (BucketError, KafkaError) as error:
                 cause = error.message if isinstance(error, KafkaError) else error
-                problem, intervals = f"{subject} is blocked: {cause}", min(2 * intervals, MAX_SKIPPED_CHECKS)
+                problem = f"{subject} is blocked: {cause}"
+                intervals = min(2 * intervals, MAX_SKIPPED_CHECKS)
             access.note_problem(subject, problem, delays_backup=subject == "copying")
             interval = access.base.configuration.current(access.image, BACKUP_INTERVAL) / 1000
             await asyncio.sleep(intervals * min(interval, LONGEST_CHECK_INTERVAL))

@@ -61,7 +61,8 @@ def leads_as_at_snapshot(replica: LocalReplica, snapshot: PartitionSnapshot) -> 
 
     A leader never truncates its log, and a deleted replica ceases to lead. So an unchanged role proves it.
     """
-    log, role = replica.log, replica.role
+    log = replica.log
+    role = replica.role
     is_same_epoch = role.epoch == snapshot.leader_epoch and log.latest_epoch >= 0
     return isinstance(role, LeaderRole) and is_same_epoch and log.failed is None
 
@@ -102,7 +103,9 @@ class LogUpload:
             self._growth = await self._begin()
             if self._only_drops_head(self._growth.remote):
                 self.drafts.add(await self._run(self._growth.draft()), None)
-        growth, span, new_object = self._growth, None, None
+        growth = self._growth
+        span = None
+        new_object = None
         if growth.remote.end_offset < self.snapshot.end_offset:
             old = await self._old_segments(growth.remote.end_offset)
             span = await self._run(growth.add_segment(self._context.puts.packer, most_bytes, old))
@@ -110,7 +113,8 @@ class LogUpload:
                 new_object = span.content.object_name
         self.drafts.add(await self._run(growth.draft()), new_object)
         if growth.remote.end_offset == self.snapshot.end_offset:
-            self.is_done, self._growth = True, None
+            self.is_done = True
+            self._growth = None
         return 0 if span is None else span.size
 
     async def _old_segments(self, offset: int) -> list[Span]:
@@ -135,7 +139,8 @@ class LogUpload:
 
     async def _begin(self) -> Growth:
         view = self._view
-        start, end = self.snapshot.start_offset, self.snapshot.end_offset
+        start = self.snapshot.start_offset
+        end = self.snapshot.end_offset
         remote = await self._read(trimmed(view, self._previous, start, await self._kept_end()))
         with contextlib.suppress(DamagedObjectError, MissingObjectError):  # such a page expires later
             remote = replace(remote, spans=await self._read(without_head(remote.spans, remote.start_offset)))
@@ -161,7 +166,8 @@ class LogUpload:
     async def _kept_end(self) -> int:
         """The offset up to which the previous remote log is intact, and has the records of this log."""
         self._check()
-        view, previous = self._view, self._previous
+        view = self._view
+        previous = self._previous
         agreed = agreed_end(view, previous, self.snapshot.start_offset)
         trusted_end = previous.end_offset if self.damaged_at is None else self.damaged_at
         compared = min(agreed, trusted_end)

@@ -71,11 +71,10 @@ class UploadTurns:
     async def _wait_for_rate(self, deadline: float) -> int:
         """Wait until the rate allows an upload. Returns the rate in bytes a second, or 0 at the deadline."""
         while True:
-            rate, now = self._access.base.configuration.current(self._access.image, COPY_RATE), self._now()
-            self._bytes_ahead, self._measured_at = (
-                max(0.0, self._bytes_ahead - rate * (now - self._measured_at)),
-                now,
-            )
+            rate = self._access.base.configuration.current(self._access.image, COPY_RATE)
+            now = self._now()
+            self._bytes_ahead = max(0.0, self._bytes_ahead - rate * (now - self._measured_at))
+            self._measured_at = now
             if self._bytes_ahead <= rate * _BURST:
                 return rate
             if now >= deadline:

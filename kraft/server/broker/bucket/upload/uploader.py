@@ -78,7 +78,8 @@ class Uploader:
         """Whether a snapshot point would change the remote log of a partition that this broker leads."""
         if is_left_out(self._access.image.configs.topic(replica.topic)):
             return False
-        remote, log = self._access.remote_log(replica.key), replica.log
+        remote = self._access.remote_log(replica.key)
+        log = replica.log
         return (
             remote is None
             or replica.key in self._access.damaged
@@ -120,7 +121,8 @@ class Uploader:
             store = await access.store()
             async with self._lock, asyncio.TaskGroup() as group:
                 if attempt != self._attempt:
-                    self._attempt, self._uncommitted = attempt, {}
+                    self._attempt = attempt
+                    self._uncommitted = {}
                 packer = Packer(lambda: data_name(number, access.token()))
                 puts = Puts(store, packer, group, is_short_of_room=self._found_store_full)
                 pace = Pace(self._clock.monotonic, WorkClass.BACKGROUND)
@@ -147,7 +149,8 @@ class Uploader:
         """Choose a partition's uploads: the new records, the rest of a repair, or also a renewal."""
         if not leads_as_at_snapshot(replica, snapshot):
             return _Work(Uploaded(committed, is_complete=False))
-        view, damaged_at = replica.log.view, self._access.damaged.get(replica.key)
+        view = replica.log.view
+        damaged_at = self._access.damaged.get(replica.key)
         remote = self._uncommitted.get(replica.key, committed)
         if remote.start_offset > max(
             snapshot.start_offset, committed.start_offset
@@ -177,7 +180,8 @@ class Uploader:
     ) -> None:
         uploads = [work.upload for work in works.values() if work.upload is not None]
         renewals = [work.renewal for work in works.values() if work.renewal is not None]
-        puts, turns = context.puts, self._turns
+        puts = context.puts
+        turns = self._turns
         turns.begin_round(works)
         size = await turns.serve(context, uploads, deadline, self._most_bytes)
         if (now := self._clock.monotonic()) < deadline:
@@ -204,9 +208,11 @@ class Uploader:
             self._most_bytes = puts.stored_bytes / 2
 
     async def _collect(self, works: Mapping[TopicIdPartition, _Work]) -> dict[TopicIdPartition, Uploaded]:
-        results, layers = {}, {}
+        results = {}
+        layers = {}
         async for key, work in in_turns(works.items(), self._clock):
-            remote, _ = results[key] = self._result(work)
+            results[key] = self._result(work)
+            remote, _ = results[key]
             self._uncommitted[key] = remote
             for log in filter(None, (remote, remote.renewal)):
                 for layer in log.producer_layers:
@@ -219,7 +225,8 @@ class Uploader:
         """The remote log for the catalog. A repair or a renewal replaces the old copy only once finished."""
         outcome = self._outcome(work.upload)
         if outcome is not None and work.upload is not None and work.damaged_at is not None:
-            replica, previous = work.upload.replica, work.before.remote_log
+            replica = work.upload.replica
+            previous = work.before.remote_log
             offloadable_end = min(replica.log.agreed_end(previous), work.upload.snapshot.end_offset)
             if replica.log.config.remote_storage_enable and outcome.remote_log.end_offset < offloadable_end:
                 self._repairs[replica.key] = work.damaged_at, outcome.remote_log

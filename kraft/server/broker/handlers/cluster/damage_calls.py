@@ -29,7 +29,8 @@ async def describe_damage(context: BrokerContext, names: list[ReplicaName]) -> l
 
 def damage_of_replica(context: BrokerContext, name: ReplicaName, replica: LocalReplica) -> ReplicaDamage:
     """One item of the answer to DESCRIBE_DAMAGE."""
-    log, refused = replica.log, set(context.scrubber.refused_damage(replica))
+    log = replica.log
+    refused = set(context.scrubber.refused_damage(replica))
     listed = log.integrity.ranges[:MAX_LISTED_RANGES]
     ranges = tuple(DamagedRange(each.start, each.end, each.is_located, each in refused) for each in listed)
     is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
@@ -38,7 +39,8 @@ def damage_of_replica(context: BrokerContext, name: ReplicaName, replica: LocalR
 
 async def discard_damage(context: BrokerContext, request: Request, asked: DiscardDamage) -> Nothing:
     """Answer DISCARD_DAMAGE. Raises KafkaError."""
-    name, offsets = asked.replica, range(asked.start, asked.end)
+    name = asked.replica
+    offsets = range(asked.start, asked.end)
     change = f"discard the damaged offsets {asked.start} to {asked.end - 1} of partition {name.partition}"
     if not context.rights.allows_change(request, AclOperation.DELETE, ResourceType.TOPIC, name.topic, change):
         raise KafkaError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "discarding records also needs DELETE")

@@ -72,7 +72,8 @@ class DescribedTopics:
         """The description of this image of a topic, which replaces that of any other image."""
         described = self._by_name.get(topic.name)
         if described is None or described.image is not topic:
-            described = self._by_name[topic.name] = DescribedTopic(topic, self.brokers)
+            described = DescribedTopic(topic, self.brokers)
+            self._by_name[topic.name] = described
         return described
 
     def trim(self, topics: TopicsImage) -> None:

@@ -34,9 +34,11 @@ from replication.damaged_replicas import followers_without
 
 async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
     """Answer DESCRIBE_SPACE."""
-    directories, damaged = [], await _damaged_logs(context)
+    directories = []
+    damaged = await _damaged_logs(context)
     for path, strays in (await context.log_directories.stray_logs()).items():
-        volume, size = context.log_directories.reserve.volumes[path], sum(each.size for each in strays)
+        volume = context.log_directories.reserve.volumes[path]
+        size = sum(each.size for each in strays)
         logs = tuple(log for directory, log in damaged if directory == path)
         truncated = tuple(
             TruncatedLog(
@@ -74,7 +76,8 @@ def _kafka_size(storage: Storage, path: str) -> int | None:
 
 async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, DamagedLog]]:
     """The damaged replicas, each with its log directory."""
-    states, found = context.log_directories.states, []
+    states = context.log_directories.states
+    found = []
     for replica in islice(
         (each for each in context.replicas if each.log.integrity.damaged), MAX_LISTED_DAMAGE
     ):
@@ -96,7 +99,9 @@ async def list_strays(context: BrokerContext, _: Nothing) -> Strays:
 
 async def remove_strays(context: BrokerContext, wanted: RemoveStrays) -> Strays:
     """Answer REMOVE_STRAYS. The space is free when the reply leaves. Raises KafkaError."""
-    directories, paths, removed = context.log_directories, frozenset(wanted.paths), []
+    directories = context.log_directories
+    paths = frozenset(wanted.paths)
+    removed = []
     for stray in await _all_strays(context):
         described = _described(context, stray)
         if described.path not in paths or described.reason == "needed":

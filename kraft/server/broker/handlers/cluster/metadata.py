@@ -181,7 +181,8 @@ class MetadataHandler:
         context = self._context
         image = context.metadata.image
         listener = request.connection.session.listener
-        described, version = self._descriptions(image, listener), request.version
+        described = self._descriptions(image, listener)
+        version = request.version
         topics: list[_Topic] = []
         if message.topics is None:
             for known in map(described.of, image.topics):
@@ -225,9 +226,11 @@ class MetadataHandler:
         lacking = frozenset([each for each in unfenced if image.brokers[each].endpoint(listener) is None])
         states = BrokerStates(unfenced, suspected, lacking)
         if lacking:
-            described = self._described_for_rare_listener = self._described_for_rare_listener.under(states)
+            described = self._described_for_rare_listener.under(states)
+            self._described_for_rare_listener = described
         else:
-            described = self._described = self._described.under(states)
+            described = self._described.under(states)
+            self._described = described
         described.trim(image.topics)
         return described
 
@@ -241,7 +244,8 @@ class MetadataHandler:
             if topic is None:
                 return self._unknown(None, topic_id, ErrorCode.UNKNOWN_TOPIC_ID)
             return topic
-        topic, code = image.topics.get(asked.name), errors.get(asked.name)
+        topic = image.topics.get(asked.name)
+        code = errors.get(asked.name)
         if topic is not None and code is None:
             return topic
         return self._unknown(asked.name, None, why_missing(asked.name) if code is None else code)

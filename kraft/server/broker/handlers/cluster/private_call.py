@@ -132,7 +132,8 @@ class PrivateCallHandler:
         return await self._context.controller.forward_private(call.name, argument, timeout)
 
     async def _backups(self, request: Request, asked: Nothing | CheckBackups | CreateBackup) -> object:
-        bucket, is_visible = self._context.bucket, self._context.rights.topic_filter(request)
+        bucket = self._context.bucket
+        is_visible = self._context.rights.topic_filter(request)
         if isinstance(asked, CreateBackup):
             return await bucket.service.backup.create(
                 asked.ticket, is_visible, despite_damage=asked.despite_damage

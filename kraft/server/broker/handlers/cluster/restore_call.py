@@ -11,7 +11,8 @@ from kraft.server.broker.network.dispatch import Request
 
 async def restore_topic(context: BrokerContext, request: Request, asked: RestoreTopic) -> RestoredTopic:
     """Raises KafkaError."""
-    rights, needed = context.rights, [(AclOperation.READ, asked.topic), (AclOperation.WRITE, asked.name)]
+    rights = context.rights
+    needed = [(AclOperation.READ, asked.topic), (AclOperation.WRITE, asked.name)]
     if not rights.would_allow(request, AclOperation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME):
         needed.append((AclOperation.CREATE, asked.name))
     for operation, name in needed:

@@ -27,7 +27,8 @@ async def answer_point_call(
     timeout: float,
 ) -> object:
     """The reply to a call, within about `timeout` seconds. Raises KafkaError."""
-    rights, alter = context.rights, (AclOperation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME)
+    rights = context.rights
+    alter = (AclOperation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME)
     if isinstance(asked, VerifyStep) and not rights.allows(request, *alter):
         raise KafkaError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
     await context.metadata.wait_until(lambda image: bool(image.bucket.url), METADATA_WAIT)
@@ -38,7 +39,8 @@ async def answer_point_call(
         case PointQuery():
             return await inspector.list_points(asked, rights.topic_filter(request), timeout)
         case PointChoice():  # a verification covers all topics
-            sees_all, may_describe = rights.would_allow(request, *alter), rights.topic_filter(request)
+            sees_all = rights.would_allow(request, *alter)
+            may_describe = rights.topic_filter(request)
             return await inspector.describe(asked, lambda name: sees_all or may_describe(name), timeout)
         case VerifyStep():
             return await inspector.verify(asked, timeout)

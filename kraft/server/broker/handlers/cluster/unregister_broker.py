@@ -18,9 +18,11 @@ class UnregisterBrokerHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: UnregisterBrokerRequest) -> UnregisterBrokerResponse:
-        code, text = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        text = None
         try:
             await self._context.controller.call(UnregisterBroker(message.broker_id), TIMEOUT)
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
         return UnregisterBrokerResponse(error_code=code, error_message=text)

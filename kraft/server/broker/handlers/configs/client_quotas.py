@@ -31,7 +31,9 @@ from metadata.records import QuotaEntityPart
 
 _Entry = DescribeClientQuotasResponse.EntryData
 
-EXACT, DEFAULT, ANY = 0, 1, 2
+EXACT = 0
+DEFAULT = 1
+ANY = 2
 """Match types of a filter component."""
 TIMEOUT = 30.0
 
@@ -45,13 +47,16 @@ class DescribeClientQuotasHandler:
     def __call__(
         self, request: Request, message: DescribeClientQuotasRequest
     ) -> Steps[DescribeClientQuotasResponse]:
-        code, text, entries = ErrorCode.NONE, None, None
+        code = ErrorCode.NONE
+        text = None
+        entries = None
         try:
             entries = yield from self._entries(
                 self._context.metadata.image, _filter(message.components), message.strict
             )
         except KafkaError as error:
-            code, text = error.code, error.message
+            code = error.code
+            text = error.message
         return DescribeClientQuotasResponse(error_code=code, error_message=text, entries=entries)
 
     def _entries(self, image: MetadataImage, wanted: dict[str, object], strict: bool) -> Steps[list[_Entry]]:

@@ -31,7 +31,8 @@ def check_cordons(context: AdminContext, resource: AlterConfigsResource) -> None
     A controller knows no paths, so it accepts only a shorter list.
     """
     check_distinct_keys(resource)
-    key, image = broker_key(CORDONED_LOG_DIRS), context.metadata.image
+    key = broker_key(CORDONED_LOG_DIRS)
+    image = context.metadata.image
     _, op, given = next(filter(_may_add, resource.ops))
     text = given or ""
     check_length(key.name, text)

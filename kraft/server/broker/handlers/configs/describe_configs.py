@@ -54,7 +54,8 @@ class DescribeConfigsHandler:
             # A resource of five bytes has a description of many kilobytes, so repetitions are dropped.
             key = (resource.resource_type, resource.resource_name, *(resource.configuration_keys or ()))
             if key not in results:
-                result = results[key] = self._result(resource, message, plain, room)
+                result = self._result(resource, message, plain, room)
+                results[key] = result
                 room -= sum(map(_size, result.configs))
             yield
         return DescribeConfigsResponse(results=list(results.values()))
@@ -63,9 +64,11 @@ class DescribeConfigsHandler:
         self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config], room: int
     ) -> _Result:
         """Describe a resource if `room` is left. `plain` caches the configs of topics without overrides."""
-        code, text = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        text = None
         configs: list[_Config] = []
-        kind, asked = resource.resource_type, resource.resource_name
+        kind = resource.resource_type
+        asked = resource.resource_name
         if room <= 0:
             return _Result(ErrorCode.POLICY_VIOLATION, _TOO_LARGE, kind, asked)
         try:
@@ -78,7 +81,8 @@ class DescribeConfigsHandler:
             wanted = set(resource.configuration_keys or ())  # an empty list means all keys
             configs = [config for name, config in described.items() if not wanted or name in wanted]
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
         return _Result(
             error_code=code,
             error_message=text,

@@ -93,7 +93,8 @@ async def _check_tls(
     for name, protocol in {**tls.of_file, **dict.fromkeys(added, SecurityProtocol.SSL)}.items():
         if name in added and name in tls.of_file:
             raise TlsError(f"{name} is the name of node.listener. Choose another name")
-        settings, current = tls.settings(name, protocol, after.broker), tls.current(name)
+        settings = tls.settings(name, protocol, after.broker)
+        current = tls.current(name)
         is_named = any(key.startswith(listener_key_name(name, "ssl.")) for key in changes)
         if is_named or current is None or settings != tls.settings(name, protocol, before.broker):
             tls.check_node_is_secured(settings)

@@ -24,7 +24,8 @@ _Group = ConsumerGroupDescribeResponse.DescribedGroup
 _Member = _Group.Member
 _Assignment = _Member.Assignment
 
-_CLASSIC, _CONSUMER = 0, 1
+_CLASSIC = 0
+_CONSUMER = 1
 
 
 class ConsumerGroupDescribeHandler:

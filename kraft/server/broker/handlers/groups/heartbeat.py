@@ -35,7 +35,8 @@ class HeartbeatHandler:
         self._rights = context.rights if context.rights.enabled else None
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
-        header, body = request.header, request.body
+        header = request.header
+        body = request.body
         read = _read_cached if len(body) <= _MAX_CACHED_BYTES else _read
         command = read(header.api_version, bytes(body))
         rights = self._rights

@@ -74,7 +74,8 @@ class OffsetCommitHandler:
         version = request.header.api_version
         asked = decode_offset_commit_request(version, request.body)
         # Include topics whose logs are not open here yet: other brokers may already serve them.
-        known, by_id = self._context.replicas.topics, names_topics_by_id(version)
+        known = self._context.replicas.topics
+        by_id = names_topics_by_id(version)
         offsets: list[NewOffset] = []
         answered: _Answered = []
         if self._rights and not self._was_allowed(request, ResourceType.GROUP, asked.group_id):
@@ -148,7 +149,8 @@ class OffsetCommitHandler:
 
     async def _commit_later(self, request: Request, slot: ResponseSlot) -> None:
         """The general path: decode in steps, check the client's rights, commit, and respond."""
-        context, version = self._context, request.version
+        context = self._context
+        version = request.version
         message = await context.turns.finish(
             decode_request_in_steps(ApiKey.OFFSET_COMMIT, version, request.body)
         )
@@ -164,7 +166,8 @@ class OffsetCommitHandler:
     def _encode(self, header: RequestHeader, response: OffsetCommitResponse) -> Steps[bytes]:
         partitions = chain.from_iterable(map(attrgetter("partitions"), response.topics))
         yield from in_chunks(self._count_errors, map(attrgetter("error_code"), partitions))
-        version, correlation_id = header.api_version, header.correlation_id
+        version = header.api_version
+        correlation_id = header.correlation_id
         return (yield from encode_response_in_steps(ApiKey.OFFSET_COMMIT, version, correlation_id, response))
 
     async def _commit_in_parts(
@@ -174,7 +177,9 @@ class OffsetCommitHandler:
 
         Each part fits into a batch, and other clients are served between the parts.
         """
-        finish, replicas, version = self._context.turns.finish, self._context.replicas, request.version
+        finish = self._context.turns.finish
+        replicas = self._context.replicas
+        version = request.version
         by_id = names_topics_by_id(version)
         await self._await_partitions(message, by_id=by_id)
         known = replicas.topics
@@ -197,7 +202,8 @@ class OffsetCommitHandler:
         return OffsetCommitResponse(topics=await finish(topics))
 
     async def _await_partitions(self, message: OffsetCommitRequest, *, by_id: bool) -> None:
-        metadata, replicas = self._context.metadata, self._context.replicas
+        metadata = self._context.metadata
+        replicas = self._context.replicas
         highest = await self._context.turns.finish(_highest_partitions(message))
 
         def knows_all(_: MetadataImage) -> bool:

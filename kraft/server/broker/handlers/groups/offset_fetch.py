@@ -65,7 +65,8 @@ class OffsetFetchHandler:
         self, request: Request, group: _AskedGroup, require_stable: bool, sent: set[PartitionName]
     ) -> _Group:
         by_id = names_topics_by_id(request.version)
-        topics, unknown = None, []
+        topics = None
+        unknown = []
         if group.topics is not None:
             named = [(topic, self._name(topic) if by_id else topic.name) for topic in group.topics]
             topics = tuple(
@@ -174,7 +175,8 @@ def _parts(asked: Asked) -> Iterator[Asked]:
             count += len(indexes) or 1
             if count >= COMMITTED_OFFSETS_PER_STEP:
                 yield tuple(part)
-                part, count = [], 0
+                part = []
+                count = 0
     if part or not asked:
         yield tuple(part)
 

@@ -113,7 +113,8 @@ class AwaitedProduce:
             self._connection.respond(slot, response)
 
     def _encode_in_steps(self) -> Steps[Sequence[ResponsePart]]:
-        results, listener = self._results, self._connection.session.listener
+        results = self._results
+        listener = self._connection.session.listener
         if self._errors:
             for position, result in enumerate(results):
                 if error := self._errors.get((result.topic, result.partition)):

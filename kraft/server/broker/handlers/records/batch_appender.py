@@ -81,7 +81,8 @@ class BatchInWriting:
             self._end()
 
     def _end(self) -> None:
-        on_end, self._on_end = self._on_end, None
+        on_end = self._on_end
+        self._on_end = None
         if on_end is not None:
             self.replica.watchers.pop(self, None)
             on_end()
@@ -135,7 +136,8 @@ class BatchAppender:
         `now` is monotonic seconds. The batch is known to keep the rules `validated`. For a prepared batch,
         `received` has the client's bytes, which the metrics count.
         """
-        records, session = part.records or b"", request.connection.session
+        records = part.records or b""
+        session = request.connection.session
         flags = records[FLAGS_AT] if len(records) >= BATCH_OVERHEAD else 0
         codec = flags & COMPRESSION_MASK
         if sampling.is_sampled(session, codec) and origin is Origin.CLIENT:
@@ -233,7 +235,8 @@ class BatchAppender:
                 is_recompressed = CODECS[stored] != received[FLAGS_AT] & COMPRESSION_MASK
                 traffic.produce_conversions += added if is_recompressed else 0
             sampling.note_accepted(request.connection.session, codec, added)
-        append_time_ms, log_start = appended.log_append_time_ms, appended.log_start_offset
+        append_time_ms = appended.log_append_time_ms
+        log_start = appended.log_start_offset
         result = (topic, index, _NO_ERROR, appended.first_offset, append_time_ms, log_start, None, None, ())
         return tuple.__new__(ProduceResult, result)  # without an error message, a leader or record errors
 
@@ -249,7 +252,8 @@ class BatchAppender:
 
         A new configuration starts the preparation again.
         """
-        clock, received = self._context.clock, part.records
+        clock = self._context.clock
+        received = part.records
         validated: tuple[SchemaRule, ...] = ()
         prepared: Buffer | None = None
         prepared_for: LogConfig | None = None
@@ -277,7 +281,8 @@ class BatchAppender:
                 ready = part._replace(records=memoryview(prepared))
                 origin = Origin.PREPARED
             else:
-                ready, origin = part, Origin.CLIENT
+                ready = part
+                origin = Origin.CLIENT
             answer = self.append(request, produce, ready, now, uncommitted, origin, validated, received)
             if isinstance(answer, ProduceResult):
                 self._context.stalls.measured(now, clock.monotonic())

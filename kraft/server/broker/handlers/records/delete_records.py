@@ -49,7 +49,9 @@ class _Deletion(msgspec.Struct):
         try:
             self.low_watermark = low_watermark(self.partition)
         except KafkaError as error:
-            self.error, self.low_watermark, self.partition = error.code, _UNKNOWN, None
+            self.error = error.code
+            self.low_watermark = _UNKNOWN
+            self.partition = None
             return True
         return self.low_watermark >= self.wanted
 

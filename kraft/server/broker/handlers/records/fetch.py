@@ -158,7 +158,8 @@ class FetchHandler:
         """The partitions that this fetch must read."""
         if session.quiet is None:
             return session.wanted()
-        context, client = self._context, request.connection.session
+        context = self._context
+        client = request.connection.session
         of_broker = context.metadata.image.offset, context.replicas.is_disconnected
         of_request = request.version, fetch.isolation_level, fetch.replica_id, fetch.rack_id
         return session.quiet.begin_fetch((of_broker, of_request, client.listener, client.address[0]))
@@ -307,7 +308,8 @@ class FetchHandler:
     ) -> list[ResponsePart]:
         self._count(results)
         hints = [result.leader for result in results if result.leader is not None]
-        image, listener = self._context.metadata.image, connection.session.listener
+        image = self._context.metadata.image
+        listener = connection.session.listener
         return cast(
             "list[ResponsePart]",  # the payloads are the results' log slices
             encode_fetch_response(
@@ -414,7 +416,8 @@ class _DelayedFetch:
             self._is_expired = True
         self._joined_for = self._handler.max_wait(self._header.api_version, self._fetch) - left
         if coalesced is not None:
-            self._coalesced, coalesced.head = coalesced, self
+            self._coalesced = coalesced
+            coalesced.head = self
         self._read_later()
 
     def linger(self, linger: Linger) -> None:
@@ -546,7 +549,8 @@ class _DelayedFetch:
         if self._slot is None or self._is_reading:
             return
         if max(len(self._changed), self.fetched.unread) > MANY_PARTITIONS:
-            changed, self._changed = self._changed, {}
+            changed = self._changed
+            self._changed = {}
             self._read(self._read_changed(changed))
         elif not self._handler.reads.try_now(self._read_and_respond):
             self._read_later()
@@ -619,7 +623,8 @@ class _DelayedFetch:
             return
         slot = self._stop()
         assert slot is not None
-        coalesced, fetched = self._coalesced, self.fetched
+        coalesced = self._coalesced
+        fetched = self.fetched
         if len(fetched.results) > MANY_PARTITIONS:
             self._connection.session.fetches_with_records += fetched.size > 0
             continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), slot.send)
@@ -640,13 +645,15 @@ class _DelayedFetch:
         self._end_as_head()
 
     def _end_as_head(self) -> None:
-        coalesced, self._coalesced = self._coalesced, None
+        coalesced = self._coalesced
+        self._coalesced = None
         if coalesced is not None:
             self._handler.coalescer.replace_head(coalesced)
 
     def _stop(self) -> ResponseSlot | None:
         """Stop waiting, because the response is due or the client has left."""
-        slot, self._slot = self._slot, None
+        slot = self._slot
+        self._slot = None
         if (quiet := self._session.quiet) is not None and quiet.waiting is self:
             quiet.waiting = None
             quiet.end_fetch()
@@ -656,7 +663,8 @@ class _DelayedFetch:
         if self._remote_loads is not None:
             self._remote_loads.close()
             self._remote_loads = None
-        watched, self._watched = self._watched, {}
+        watched = self._watched
+        self._watched = {}
         if len(watched) > MANY_PARTITIONS:
             self._handler.turns.begin(in_chunks(self._unwatch, watched))
         else:

@@ -107,7 +107,8 @@ class FetchCoalescer:
 
     def open(self, key: Hashable, head: Head) -> CoalescedFetches:
         """Let later fetches join this head, instead of an earlier head with the same key."""
-        coalesced = self._by_key[key] = CoalescedFetches(key, head)
+        coalesced = CoalescedFetches(key, head)
+        self._by_key[key] = coalesced
         return coalesced
 
     def join(
@@ -120,7 +121,8 @@ class FetchCoalescer:
         max_wait: float,
     ) -> bool:
         """Add a fetch to a waiting head. False if the fetch must read for itself."""
-        coalesced, connection = self._by_key.get(key), request.connection
+        coalesced = self._by_key.get(key)
+        connection = request.connection
         # Records that were read before the fetch may be gone by now.
         if coalesced is None or coalesced.head.fetched.size or not self._may_read(request, session, wanted):
             return False

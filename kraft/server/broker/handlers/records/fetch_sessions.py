@@ -126,7 +126,8 @@ class FetchSession:
         `wanted` identifies the fetch. The results of the first fetch count as known, because the client
         learns the session's id only together with them.
         """
-        key, state = (result.topic, result.partition), (result.high_watermark, result.log_start_offset)
+        key = (result.topic, result.partition)
+        state = (result.high_watermark, result.log_start_offset)
         is_known = self._opening or self._reported.get(key) == state
         if is_known and self.quiet is not None and self.quiet.fetching is wanted:
             self.quiet.add(key, replica)
@@ -159,7 +160,8 @@ class FetchSessionCache:
 
     def __init__(self, max_sessions: int, first_id: int, max_partitions: int = MAX_CACHED_PARTITIONS) -> None:
         self._max = max_sessions
-        self._max_partitions = self._room = max_partitions
+        self._max_partitions = max_partitions
+        self._room = max_partitions
         """Partitions that may still be cached."""
         self._next_id = max(1, first_id % (2**31 - 1))
         self._sessions: dict[int, FetchSession] = {}
@@ -270,5 +272,6 @@ class FetchSessionCache:
         self._next_id = 1 if self._next_id == 2**31 - 1 else self._next_id + 1
         self._room -= session.size
         session.adapt_to_size()
-        session.created = session.last_used = now
+        session.created = now
+        session.last_used = now
         self._sessions[session.session_id] = session

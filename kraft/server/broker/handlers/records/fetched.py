@@ -145,7 +145,8 @@ class FetchResults:
 
         Returns False if the time `until` has passed first, and after each large read of a backlog.
         """
-        found, first = 0, len(self.results)
+        found = 0
+        first = len(self.results)
         while (index := len(self.results)) < len(self.wanted):
             may_be_slow = found or index - first > _QUICK_READS
             if may_be_slow and (now() > until or self._has_read_backlog()):
@@ -190,7 +191,8 @@ class FetchResults:
             at_least_one=self.size == 0,
         )
         records: LogSlice = result.records  # type: ignore[assignment] # as `_records`, without the call
-        size = found = records.size
+        size = records.size
+        found = size
         awaited = records.awaited
         if awaited is not None:
             if not isinstance(awaited, RemoteLoad):

@@ -112,7 +112,8 @@ class ListOffsetsHandler:
 
         try:
             partition = self._replica(request, message, topic, asked)
-            log, end = partition.log, _end(partition, message)
+            log = partition.log
+            end = _end(partition, message)
             timestamp = None if asked.timestamp == MAX_TIMESTAMP else asked.timestamp
             steps = CommittedReader(partition).search_by_time(timestamp, end)
             found = await self._records.search(guarded(steps, check_wanted))

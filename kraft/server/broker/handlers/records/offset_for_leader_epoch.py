@@ -40,14 +40,16 @@ class OffsetForLeaderEpochHandler:
 
     def _epoch_end(self, topic: str, asked: _AskedPartition) -> _EpochEnd:
         code = ErrorCode.NONE
-        epoch, end_offset = -1, -1
+        epoch = -1
+        end_offset = -1
         try:
             partition = self._context.replicas.find(topic, asked.partition)
             partition.check_epoch(asked.current_leader_epoch)
             partition.leads()
             known = self._context.replicas.topics.get(topic)
             if known is not None and known.is_source_epoch(asked.leader_epoch):  # the offsets are the same
-                epoch, end_offset = asked.leader_epoch, partition.log.end_offset
+                epoch = asked.leader_epoch
+                end_offset = partition.log.end_offset
             else:
                 epoch, end_offset = partition.log.end_offset_for_epoch(asked.leader_epoch)
         except KafkaError as error:

@@ -116,7 +116,8 @@ class ProduceHandler:
 
         Returns the response, or None if the response comes later or never.
         """
-        version, body = request.header.api_version, request.body
+        version = request.header.api_version
+        body = request.body
         produce = decode_single_batch(version, body)
         if produce is None:  # several batches or a transaction; or one plain batch in a rarer encoding
             if len(body) >= LONG_REQUEST:
@@ -154,7 +155,8 @@ class ProduceHandler:
         now: float,
     ) -> Sequence[ResponsePart] | None:
         """The response to a short request; None with acks=0, or if the response waits for replication."""
-        connection, header = request.connection, request.header
+        connection = request.connection
+        header = request.header
         if uncommitted:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
             for partition, next_offset, role in uncommitted:
@@ -171,7 +173,8 @@ class ProduceHandler:
         self, progress: _Progress, batch: BatchInWriting, buffer: memoryview, slot: ResponseSlot
     ) -> None:
         """Respond to a request of one batch, behind which its connection has gone on."""
-        request, produce = progress.request, progress.produce
+        request = progress.request
+        produce = progress.produce
         try:
             result = self._appender.written(
                 request, produce, produce.partitions[0], batch, progress.uncommitted
@@ -224,10 +227,13 @@ class ProduceHandler:
 
     def _verify_at_once(self, progress: _Progress) -> bool:
         """Begin a check of each partition that is new in the transaction. True if no check has to wait."""
-        request, produce = progress.request, progress.produce
+        request = progress.request
+        produce = progress.produce
         assert produce.transactional_id is not None
-        may_write, adds = partial(self._may_write, request), produce_adds_partitions(request.version)
-        checks = progress.checks = self._verification.begin_all(produce, may_write, begins_at_zero=adds)
+        may_write = partial(self._may_write, request)
+        adds = produce_adds_partitions(request.version)
+        checks = self._verification.begin_all(produce, may_write, begins_at_zero=adds)
+        progress.checks = checks
         if not checks:
             return True
         return not adds and self._verification.verify_at_once(produce.transactional_id, checks)
@@ -237,7 +243,8 @@ class ProduceHandler:
         if not progress.lacks_transaction and lacks_transaction(
             self._context.rights, progress.request, progress.produce, parts
         ):
-            progress.lacks_transaction, progress.needs_verification = True, False
+            progress.lacks_transaction = True
+            progress.needs_verification = False
 
     def _may_write(self, request: Request, topic: str) -> bool:
         """Whether a topic may join the client's transaction. The append records the decision."""
@@ -248,10 +255,15 @@ class ProduceHandler:
 
     def _append_turn(self, progress: _Progress) -> float:
         """Append until the request ends, the turn ends, or a batch must wait. Returns the time."""
-        request, produce, results = progress.request, progress.produce, progress.results
-        append, monotonic, uncommitted = self._appender.append, self._clock.monotonic, progress.uncommitted
+        request = progress.request
+        produce = progress.produce
+        results = progress.results
+        append = self._appender.append
+        monotonic = self._clock.monotonic
+        uncommitted = progress.uncommitted
         may_refuse = progress.refused or progress.lacks_transaction or produce.acks not in _VALID_ACKS
-        began = now = monotonic()
+        began = monotonic()
+        now = began
         for position in range(len(results), len(produce.partitions)):
             part = produce.partitions[position]
             refusal = self._refusal(progress, part) if may_refuse else None
@@ -338,7 +350,8 @@ class ProduceHandler:
                 progress.checks.append(check)
 
     async def _begin_checks(self, progress: _Progress, *, begins_at_zero: bool) -> list[PartitionCheck]:
-        produce, may_write = progress.produce, partial(self._may_write, progress.request)
+        produce = progress.produce
+        may_write = partial(self._may_write, progress.request)
         if progress.is_short:
             return self._verification.begin_all(produce, may_write, begins_at_zero=begins_at_zero)
         steps = self._verification.begin_all_in_steps(produce, may_write, begins_at_zero=begins_at_zero)
@@ -346,11 +359,14 @@ class ProduceHandler:
 
     async def _append_rest(self, progress: _Progress) -> None:
         """Take turns until each partition has a result."""
-        request, produce, results = progress.request, progress.produce, progress.results
+        request = progress.request
+        produce = progress.produce
+        results = progress.results
         while len(results) < len(produce.partitions) and is_wanted(request, produce):
             batch = progress.unfinished
             if batch is not None:
-                part, progress.unfinished = produce.partitions[len(results)], None
+                part = produce.partitions[len(results)]
+                progress.unfinished = None
                 results.append(
                     await self._appender.finish(request, produce, part, batch, progress.uncommitted)
                 )
@@ -362,7 +378,8 @@ class ProduceHandler:
 
     async def _await_writes(self, progress: _Progress) -> None:
         """Fill in the last results. A thread needs the request's bytes even if the client has left."""
-        request, produce = progress.request, progress.produce
+        request = progress.request
+        produce = progress.produce
         for count, (position, batch) in enumerate(progress.in_writing, 1):
             part = produce.partitions[position]
             result = await self._appender.finish(request, produce, part, batch, progress.uncommitted)
@@ -381,7 +398,9 @@ class ProduceHandler:
 
     async def _respond_in_steps(self, progress: _Progress, slot: ResponseSlot) -> None:
         """Respond like `_respond`, to a request of any size."""
-        request, produce, results = progress.request, progress.produce, progress.results
+        request = progress.request
+        produce = progress.produce
+        results = progress.results
         await self.turns.finish(clear_in_steps(produce.partitions))
         if produce.acks:
             waiting = AwaitedProduce(
@@ -427,7 +446,8 @@ def _go_on_behind(request: Request, batch: BatchInWriting) -> memoryview | None:
     if not batch.queued.is_large:
         return request.connection.begin_write()
     session = request.connection.session
-    previous, session.last_large_write = session.last_large_write, batch.replica.key
+    previous = session.last_large_write
+    session.last_large_write = batch.replica.key
     return request.connection.begin_write() if previous in (None, batch.replica.key) else None
 
 

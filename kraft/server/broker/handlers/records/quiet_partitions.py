@@ -55,12 +55,15 @@ class QuietPartitions:
         if conditions != self._conditions:
             self._conditions = conditions
             self._wake_all()
-        self.fetching, self._fetching_keys = list(self._awake.values()), set(self._awake)
+        self.fetching = list(self._awake.values())
+        self._fetching_keys = set(self._awake)
         return self.fetching
 
     def end_fetch(self) -> None:
         """Add no more partitions to the current fetch."""
-        waiting, self.waiting, self.fetching = self.waiting, None, None
+        waiting = self.waiting
+        self.waiting = None
+        self.fetching = None
         self._fetching_keys.clear()
         if waiting is not None:
             waiting.session_left()
@@ -82,7 +85,8 @@ class QuietPartitions:
         key = self._watched.pop(partition, None)
         if key is None or key not in self.parts:
             return
-        part = self._awake[key] = self.parts.pop(key)
+        part = self.parts.pop(key)
+        self._awake[key] = part
         if self.fetching is not None and key not in self._fetching_keys:
             self._fetching_keys.add(key)
             self.fetching.append(part)

@@ -18,7 +18,8 @@ from kraft.server.broker.network.dispatch import MessageHandler
 
 def message_handlers(context: BrokerContext) -> Mapping[ApiKey, MessageHandler]:
     """Requests that are decoded as messages."""
-    unsecured, acls = WithoutSasl(), AclHandlers(context)
+    unsecured = WithoutSasl()
+    acls = AclHandlers(context)
     tokens = DelegationTokenHandlers(context)
     return {
         ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS: DescribeUserScramCredentialsHandler(context),

@@ -66,7 +66,8 @@ class DelegationTokenHandlers:
         requester = request.connection.session.principal
         kind, name = _parts(requester)
         if message.owner_principal_name:
-            kind, name = message.owner_principal_type or "", message.owner_principal_name
+            kind = message.owner_principal_type or ""
+            name = message.owner_principal_name
         parties = (kind, name, *_parts(requester))
         try:
             renewers = self._check_creation(request, message, f"{kind}:{name}")
@@ -178,7 +179,8 @@ class DelegationTokenHandlers:
         """Ask the controller, and wait until this broker's metadata have the change."""
         reply = await self._context.controller.call(command, TIMEOUT)
         assert isinstance(reply, DelegationTokenReply)
-        token, offset = reply.token, reply.offset
+        token = reply.token
+        offset = reply.offset
         self._context.rights.audit.changed(
             caller_of(request), f"{verb} token {token.token_id} of {token.owner}"
         )

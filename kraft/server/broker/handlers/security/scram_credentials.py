@@ -94,7 +94,8 @@ class AlterUserScramCredentialsHandler:
         try:
             results = await self._alter(AlterUserScramCredentials(tuple(deletions), tuple(upsertions)))
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
             named = chain((each.user for each in deletions), (each.user for each in upsertions))
             results = (ScramResult(user, code, text) for user in await turns.finish(count_in_steps(named)))
         make = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult

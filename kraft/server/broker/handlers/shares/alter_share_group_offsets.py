@@ -50,15 +50,19 @@ class AlterShareGroupOffsetsHandler:
         """Put the valid offsets into `offsets`. Returns the response's topics in case of success."""
         topics = []
         for asked in message.topics:
-            topic, partitions = self._context.groups.topics.get(asked.topic_name), []
+            topic = self._context.groups.topics.get(asked.topic_name)
+            partitions = []
             for each in asked.partitions:
                 index = each.partition_index
                 if topic is None or not 0 <= index < topic.partitions:
-                    code, text = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist."
+                    code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                    text = "The partition does not exist."
                 elif each.start_offset < UNSET:
-                    code, text = ErrorCode.INVALID_REQUEST, "A start offset must be -1 or more."
+                    code = ErrorCode.INVALID_REQUEST
+                    text = "A start offset must be -1 or more."
                 else:
-                    code, text = ErrorCode.NONE, ""
+                    code = ErrorCode.NONE
+                    text = ""
                     offsets.setdefault(topic, {})[index] = each.start_offset
                 partitions.append(_Partition(index, code, text or None))
                 yield

@@ -71,7 +71,8 @@ class DescribeShareGroupOffsetsHandler:
 
 def _distinct(groups: list[_Asked]) -> Steps[list[_Asked]]:
     """Drop repeated requests for all of a group's topics: each answer may take megabytes."""
-    kept, whole = [], set()
+    kept = []
+    whole = set()
     for group in groups:
         if group.topics is not None or group.group_id not in whole:
             kept.append(group)
@@ -93,7 +94,8 @@ def _existing(wanted: _Wanted) -> Steps[list[TopicIdPartition]]:
 
 
 def _topics(wanted: _Wanted, offsets: dict[TopicIdPartition, ShareOffset]) -> Steps[list[_Topic]]:
-    topics, missing = [], ShareOffset()
+    topics = []
+    missing = ShareOffset()
     for name, topic, indexes in wanted:
         partitions = []
         for index in indexes:

@@ -55,7 +55,8 @@ class DelayedAcknowledge:
 
     def acknowledge(self, acknowledgements: Acknowledgements, *, may_renew: bool) -> None:
         """Pass the acknowledgements to their share partitions. Each of those is in the response."""
-        group_id, member_id = self._session.group_id, self._session.member_id
+        group_id = self._session.group_id
+        member_id = self._session.member_id
         for key, batches in acknowledgements.items():
             self._results[key] = ShareResult()
             try:
@@ -74,7 +75,8 @@ class DelayedAcknowledge:
     def _note_errors(self, driver: SharePartitionDriver, batches: Sequence[AcknowledgementBatch]) -> None:
         """Pass on the errors for dead letters. A worker's text gets only into a topic that it may write."""
         failed = [batch for batch in batches if batch.error]
-        core, rights = driver.core, self._context.rights
+        core = driver.core
+        rights = self._context.rights
         if not failed or core is None or not (topic := core.settings.dead_letter_topic):
             return
         may_write = not rights.enabled or rights.would_allow(
@@ -107,7 +109,8 @@ class DelayedAcknowledge:
 
     def _refuse(self, key: TopicIdPartition, code: ErrorCode, message: str) -> None:
         result = self._results[key]
-        result.acknowledge_error_code, result.acknowledge_error_message = code, message or None
+        result.acknowledge_error_code = code
+        result.acknowledge_error_message = message or None
         result.leader = leader_hint(self._context, *key, code)
         self._has_failed_acknowledgement = True
         self._count_error(code)
@@ -117,11 +120,13 @@ class DelayedAcknowledge:
 
     def _respond(self) -> None:
         hints = [result.leader for result in self._results.values() if result.leader is not None]
-        image, client = self._context.metadata.image, self._request.connection.session
+        image = self._context.metadata.image
+        client = self._request.connection.session
         endpoints = endpoints_of_hints(image, client.listener, hints) if hints else ()
         grace_ms = round(CLAIM_GRACE * 1000) if OWN_SOFTWARE in client.software[:1] else 0
         lock_ms = self._manager.context.settings(self._session.group_id).record_lock_duration_ms
-        results, self._results = self._results, {}
+        results = self._results
+        self._results = {}
         response = encode_share_response(
             self._request.header[:3], lock_ms, results, endpoints, None, grace_ms
         )

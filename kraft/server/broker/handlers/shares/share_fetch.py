@@ -109,7 +109,9 @@ class DelayedShareFetch(DelayedAcknowledge):
         if not session.partitions or not self._may_read_group():
             self._finish()
             return
-        self._errors, self._drivers, self._lacks_lease = {}, [], False
+        self._errors = {}
+        self._drivers = []
+        self._lacks_lease = False
         for key in session.rotated():
             try:
                 self._check_topic(key)
@@ -127,14 +129,16 @@ class DelayedShareFetch(DelayedAcknowledge):
             self._finish()
             return
         for driver in self._drivers:
-            driver.waiting[self] = self._watched[driver] = None
+            driver.waiting[self] = None
+            self._watched[driver] = None
         if self._timer is None:
             wait = min(wait, WAIT_AFTER_ERROR) if self._errors else wait
             self._timer = asyncio.get_running_loop().call_later(wait, self._expire)
 
     def _may_read_group(self) -> bool:
         """The ACLs may have changed during the wait. The next request then gets the error."""
-        rights, group_id = self._context.rights, self._session.group_id
+        rights = self._context.rights
+        group_id = self._session.group_id
         return not rights.enabled or rights.allows(
             self._request, AclOperation.READ, ResourceType.GROUP, group_id
         )
@@ -173,11 +177,13 @@ class DelayedShareFetch(DelayedAcknowledge):
         return not allowance.is_untouched
 
     def _expire(self) -> None:
-        self._wait, self._timer = 0.0, None
+        self._wait = 0.0
+        self._timer = None
         self.attempt()
 
     def _finish(self) -> None:
-        errors = self._session.reported = self._errors
+        errors = self._errors
+        self._session.reported = errors
         for driver in self._drivers:
             if driver.load_error:
                 errors[driver.replica.key] = driver.load_error
@@ -200,4 +206,5 @@ class DelayedShareFetch(DelayedAcknowledge):
         for driver in self._watched:
             del driver.waiting[self]
             driver.unleased.pop(self, None)
-        self._watched, self._drivers = {}, []
+        self._watched = {}
+        self._drivers = []

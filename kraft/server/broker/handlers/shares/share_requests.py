@@ -58,7 +58,8 @@ class ShareRequestHandler:
 
     def __call__(self, request: Request) -> None:
         """Decode a request, in steps if it is long, and start the request."""
-        connection, header = request.connection, request.header
+        connection = request.connection
+        header = request.header
         bodiless = Request(connection, header, _NO_BODY)
         if len(request.body) < LONG_REQUEST:
             self._start(bodiless, None, decode_request(header.api_key, header.api_version, request.body))
@@ -66,7 +67,8 @@ class ShareRequestHandler:
             admit_long(request, self._decode_long)
 
     def _decode_long(self, request: Request, slot: ResponseSlot, reservation: Reservation) -> None:
-        connection, header = request.connection, request.header
+        connection = request.connection
+        header = request.header
 
         def start(decoded: Message) -> None:
             reservation.release(0)  # a fetch that waits for records must not keep others from starting
@@ -95,7 +97,8 @@ class ShareRequestHandler:
             self._note_reports(request, session, message)
         delayed: DelayedAcknowledge
         if isinstance(message, ShareFetchRequest) and _wants_records(request, message):
-            delayed = fetch = self._new_fetch(request, session, slot, message)
+            delayed = self._new_fetch(request, session, slot, message)
+            fetch = delayed
             if earlier is not None:
                 earlier.successor = fetch  # this fetch acknowledges nothing
                 return
@@ -146,7 +149,8 @@ class ShareRequestHandler:
     def _advance_session(self, request: Request, message: _ShareRequest, listed: _Listed) -> ShareSession:
         """Check the request, and bring its share session up to date. Raises KafkaError."""
         group_id, member_id = self._check(request, message)
-        manager, epoch = self._manager, message.share_session_epoch
+        manager = self._manager
+        epoch = message.share_session_epoch
         if not isinstance(message, ShareFetchRequest):
             return manager.sessions.advance(group_id, member_id, epoch)
         if message.is_renew_ack and (
@@ -173,7 +177,9 @@ class ShareRequestHandler:
     def _check(self, request: Request, message: _ShareRequest) -> tuple[str, str]:
         """The ids of the group and the member, after Kafka's checks in Kafka's order. Raises KafkaError."""
         require_share_groups(self._context.metadata.image)
-        group_id, member_id, rights = message.group_id, message.member_id, self._context.rights
+        group_id = message.group_id
+        member_id = message.member_id
+        rights = self._context.rights
         if group_id is None:
             raise invalid("Invalid group id in the request.")
         if rights.enabled and not rights.allows(request, AclOperation.READ, ResourceType.GROUP, group_id):

@@ -51,7 +51,8 @@ class PushTelemetryHandler:
             payload = decompress(Compression(message.compression_type), message.metrics, self._max_bytes)
         except KafkaError as error:
             raise KafkaError(ErrorCode.INVALID_RECORD, error.message) from None
-        points, size = [], 0
+        points = []
+        size = 0
         for point in (yield from read_points(payload, MAX_POINTS + 1)):
             if instance.wanted.includes(point.name):
                 points.append(point)

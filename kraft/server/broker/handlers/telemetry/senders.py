@@ -17,7 +17,8 @@ from kraft.server.data_directories import id_text
 def sender_of(context: BrokerContext, request: Request, instance_id: UUID) -> Steps[ClientInstance]:
     """The client's instance, with the subscriptions that match the client at present."""
     session = request.connection.session
-    (software, release), (address, port) = session.software, session.address
+    (software, release) = session.software
+    (address, port) = session.address
     selectors = {
         "client_instance_id": id_text(instance_id.bytes),
         "client_id": (request.header.client_id or "")[:LONGEST_TEXT],

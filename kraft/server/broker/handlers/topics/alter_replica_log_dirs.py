@@ -51,7 +51,8 @@ class AlterReplicaLogDirsHandler:
         )
 
     def _assign_directory(self, asked: str, topic: str, index: int) -> ErrorCode:
-        context, states = self._context, self._context.log_directories.states
+        context = self._context
+        states = self._context.log_directories.states
         path = states.named(asked)
         if path is None:
             return ErrorCode.LOG_DIR_NOT_FOUND

@@ -60,7 +60,8 @@ class CreateTopicsHandler:
         try:
             reply = await self._context.controller.call(command, timeout)
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
             return await self._context.turns.collect(
                 CreateTopicResult(topic.name, code, text) for topic in topics
             )

@@ -80,7 +80,9 @@ def _command(
 ) -> Steps[tuple[DeleteTopics, list[DeleteTopicResult]]]:
     """The command for the valid topics, and the results of the other topics."""
     asked = yield from count_in_steps(_Named(state.name, state.topic_id) for state in message.topics or ())
-    names, topic_ids, refused = [], [], []
+    names = []
+    topic_ids = []
+    refused = []
     for each, count in asked.items():
         if reason := _rejection_reason(each, count):
             refused.append(DeleteTopicResult(*each, ErrorCode.INVALID_REQUEST, reason))

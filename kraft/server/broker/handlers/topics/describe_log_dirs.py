@@ -32,7 +32,8 @@ class DescribeLogDirsHandler:
         self._context = context
 
     def __call__(self, request: Request, message: DescribeLogDirsRequest) -> Steps[DescribeLogDirsResponse]:
-        directories, results = self._context.log_directories, []
+        directories = self._context.log_directories
+        results = []
         hosted = yield from self._hosted(message.topics)
         for path in directories.paths:
             if path in directories.states.offline:
@@ -70,7 +71,8 @@ class DescribeLogDirsHandler:
         self, topics: list[DescribeLogDirsRequest.DescribableLogDirTopic] | None
     ) -> Steps[dict[str, dict[str, list[_Partition]]]]:
         """The requested partitions, by log directory and topic."""
-        context, wanted = self._context, set[tuple[str, int]]()
+        context = self._context
+        wanted = set[tuple[str, int]]()
         yield from in_chunks(
             wanted.update, ((t.topic, index) for t in topics or () for index in t.partitions)
         )

@@ -41,7 +41,8 @@ class DescribeTopicPartitionsHandler:
     def __call__(
         self, request: Request, message: DescribeTopicPartitionsRequest
     ) -> Steps[DescribeTopicPartitionsResponse]:
-        image, listener = self._context.metadata.image, request.connection.session.listener
+        image = self._context.metadata.image
+        listener = request.connection.session.listener
         asked = (topic.name for topic in message.topics) if message.topics else image.topics.by_name
         names = yield from _sorted_distinct(asked)
         first_index = 0

@@ -49,7 +49,8 @@ class ElectLeadersHandler:
                 message.election_type, partitions, request_timeout(message.timeout_ms)
             )
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
             results = (ElectLeaderResult(*each, code, text) for each in partitions or ())
         topics = by_topic(ElectLeadersResponse.ReplicaElectionResult, map(_result, results))
         return ElectLeadersResponse(

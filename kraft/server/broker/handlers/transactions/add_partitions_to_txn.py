@@ -65,7 +65,8 @@ class AddPartitionsToTxnHandler:
         self, request: Request, message: AddPartitionsToTxnRequest
     ) -> AddPartitionsToTxnResponse:
         """Decide the transactions one after the other. They share one wait for the metadata."""
-        turns, results = self._context.turns, []
+        turns = self._context.turns
+        results = []
         named = (name for each in message.transactions for name in _partitions(each))
         await self._await_metadata(await turns.collect(named))
         for each in message.transactions:

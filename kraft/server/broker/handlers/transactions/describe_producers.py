@@ -40,14 +40,16 @@ class DescribeProducersHandler:
         return DescribeProducersResponse(topics=topics)
 
     def _result(self, topic: str, index: int) -> Steps[_Partition]:
-        code, text = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        text = None
         producers: list[_Producer] = []
         try:
             check_name(topic)
             partition = self._context.replicas.find(topic, index)
             producers = yield from self._producers(partition)
         except KafkaError as error:
-            code, text = error.code, error.message or None
+            code = error.code
+            text = error.message or None
         return _Partition(
             partition_index=index, error_code=code, error_message=text, active_producers=producers
         )

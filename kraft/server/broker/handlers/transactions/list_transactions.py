@@ -38,7 +38,8 @@ class ListTransactionsHandler:
             frozenset(message.producer_id_filters or ()),
             message.duration_filter,
         )
-        code, found = ErrorCode.NONE, list[Listed]()
+        code = ErrorCode.NONE
+        found = list[Listed]()
         try:
             # Compile first, so that a broker without transactions also rejects an invalid pattern.
             if pattern := message.transactional_id_pattern:
@@ -50,7 +51,8 @@ class ListTransactionsHandler:
                 matched = set(await self._context.turns.finish(steps, request.connection))
                 found = [each for each in found if each.transactional_id in matched]
         except KafkaError as error:
-            code, found = error.code, []
+            code = error.code
+            found = []
         return ListTransactionsResponse(
             error_code=code,
             unknown_state_filters=unknown,

@@ -109,7 +109,8 @@ class RestApi:
         rights = Rights(self._access, caller._replace(request=f"{request.method} {path}"), visit.shard)
         try:
             handler, variables = _route(request.method, path)
-            context, parameters = context_named(_unquoted(prefix)), parse_qs(query, keep_blank_values=True)
+            context = context_named(_unquoted(prefix))
+            parameters = parse_qs(query, keep_blank_values=True)
             call = Call(visit, self._parser, rights, self._registering, context, parameters, request.body)
             result = await handler(call, *map(_unquoted, variables))
         except RegistryError as error:

@@ -141,7 +141,8 @@ class Call(msgspec.Struct):
         The list is made in steps, one for each item. A caller gives None in place of an item that it leaves
         out, so that a long run of hidden subjects cannot hold the event loop.
         """
-        offset, limit = integer(self.text("offset") or "0"), integer(self.text("limit") or "-1")
+        offset = integer(self.text("offset") or "0")
+        limit = integer(self.text("limit") or "-1")
         if offset is None or limit is None:
             raise RegistryError(Code.BAD_REQUEST, "offset and limit must be numbers.")
         return await self.visit.turns.finish(_encoded(items, offset, limit if limit > 0 else MAX_NUMBER))
@@ -149,7 +150,8 @@ class Call(msgspec.Struct):
 
 def _encoded(items: Iterable[object], offset: int, limit: int) -> Steps[bytes]:
     parts: list[bytes] = []
-    size = skipped = 0
+    size = 0
+    skipped = 0
     for item in items:
         if item is not None and skipped < offset:
             skipped += 1

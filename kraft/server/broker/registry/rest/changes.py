@@ -34,7 +34,8 @@ class _ModeBody(msgspec.Struct):
 
 async def delete_subject(call: Call, name: str) -> list[int]:
     """Returns the numbers of the deleted versions."""
-    subject, permanent = _deletable(call, name), call.flag("permanent")
+    subject = _deletable(call, name)
+    permanent = call.flag("permanent")
     numbers = [version.number for version in versions_of(call.shard, subject, deleted=permanent)]
     records = deleting.delete_subject(call.shard, subject, permanent=permanent)
     call.change(AclOperation.DELETE, subject, f"{_verb(call)} the subject {subject}", records)
@@ -43,7 +44,8 @@ async def delete_subject(call: Call, name: str) -> list[int]:
 
 async def delete_version(call: Call, name: str, text: str) -> int:
     """Returns the number of the deleted version."""
-    subject, permanent = _deletable(call, name), call.flag("permanent")
+    subject = _deletable(call, name)
+    permanent = call.flag("permanent")
     number = version_number(text)
     version = find_version(call.shard, subject, number, deleted=permanent or number != LATEST)
     records = deleting.delete_version(call.shard, version, permanent=permanent)

@@ -18,7 +18,8 @@ async def take_over(call: Call) -> list[Outcome]:
     if call.context:
         raise RegistryError(Code.BAD_REQUEST, "An import keeps its contexts. Use a URL without /contexts.")
     asked = call.decoded(ImportRequest, Code.BAD_REQUEST)
-    adoption, outcomes = Adoption(call.visit, call.parser), []
+    adoption = Adoption(call.visit, call.parser)
+    outcomes = []
     for change in asked.changes:
         try:
             records, flaw = await adoption.decide(change, is_preview=asked.is_preview)

@@ -208,7 +208,8 @@ async def _import(call: Call, plan: Plan, wanted_id: int, guid: str | None) -> V
     text = parsed.text if registering.is_descriptor(plan.content) else plan.content.schema
     given = proposal.content
     content = replace(plan.content, schema=text, metadata=given.metadata, rule_set=given.rule_set)
-    subject, number = proposal.subject, proposal.number
+    subject = proposal.subject
+    number = proposal.number
     schema_id = SchemaId(context_of(subject), wanted_id)
     if number in (0, LATEST):
         present = holder_in(call.shard, schema_id, subject)

@@ -78,7 +78,8 @@ async def versions(call: Call, name: str) -> bytes:
 
 async def version(call: Call, name: str, text: str) -> dict[str, Any]:
     """One version with its schema."""
-    subject, number = call.read_subject(name, needs=None), version_number(text)
+    subject = call.read_subject(name, needs=None)
+    number = version_number(text)
     await call.visit.turns.finish(call.rights.require_version(subject, number))
     means_live_version = number == LATEST and bool(finding.versions_of(call.shard, subject))
     deleted = call.flag("deleted") and not means_live_version

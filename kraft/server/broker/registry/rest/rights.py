@@ -46,7 +46,8 @@ class Rights:
 
     def sees(self, subject: str) -> bool:
         """Whether lists show a subject."""
-        access, caller = self._access, self._caller
+        access = self._access
+        caller = self._caller
         return not access.enabled or access.would_allow(
             caller.principal, caller.address[0], action_on(subject, AclOperation.DESCRIBE)
         )

@@ -109,7 +109,8 @@ class ShareGroupService:
         return reply
 
     def _submit_heartbeat(self, command: ShareHeartbeat) -> asyncio.Future[ShareHeartbeatReply]:
-        runtime, index = self._groups.runtime, self._groups.partition_of(command.group_id)
+        runtime = self._groups.runtime
+        index = self._groups.partition_of(command.group_id)
         runtime.check_contact(index)
         return runtime.submit(
             index,
@@ -119,7 +120,8 @@ class ShareGroupService:
 
     async def find_claimers(self, group_id: str, topic: str) -> list[str] | None:
         """Ask the group's coordinator, on any broker, for `ShareGroups.claimers`. None means no answer."""
-        context, coordinator = self._context, self._coordinator_of(group_id)
+        context = self._context
+        coordinator = self._coordinator_of(group_id)
         with suppress(PeerError, KafkaError):
             if coordinator == context.node_id:
                 return list((await self.claimers(group_id, topic)).value)
@@ -154,7 +156,8 @@ class ShareGroupService:
                 is_missing = state is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 offsets.append(ShareOffset() if is_missing else ShareOffset(error=state))
                 continue
-            lag, stored = UNSET, ranges.get(key)
+            lag = UNSET
+            stored = ranges.get(key)
             if stored is not None and state.start_offset != UNSET:
                 unfinished = stored[1] - state.start_offset - max(state.delivery_complete_count, 0)
                 lag = max(0, min(unfinished, stored[1] - stored[0]))
@@ -263,7 +266,9 @@ class ShareGroupService:
 
     async def report_missing(self, key: ShareKey) -> bool:
         """Tell the group's coordinator, on any broker, of a missing state. Returns whether it exists now."""
-        context, name, coordinator = self._context, name_of(key), self._coordinator_of(key.group_id)
+        context = self._context
+        name = name_of(key)
+        coordinator = self._coordinator_of(key.group_id)
         with suppress(PeerError, KafkaError):
             if coordinator == context.node_id:
                 return bool((await self.restore(name)).value)
@@ -337,7 +342,8 @@ class ShareGroupService:
             for index in range(count)
         }
         if is_reset:
-            starts, replaced = {}, {**starts, **replaced}
+            replaced = {**starts, **replaced}
+            starts = {}
         if not starts and not replaced:
             return
         await self._context.internal_topics.ensure(SHARE_GROUP_STATE)

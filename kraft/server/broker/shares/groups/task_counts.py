@@ -201,16 +201,15 @@ class TaskCounter:
     def _unfinished(
         self, replica: LocalReplica, question: _Question, remote: list[Load]
     ) -> PartitionTasks | Load:
-        context, now_ms = self._context, self._context.clock.wall_ms()
+        context = self._context
+        now_ms = self._context.clock.wall_ms()
         if (summary := self._manager.summary(question.group_id, replica.key)) is not None:
             return _of_loaded(summary, now_ms)
         settings = share_settings(
             context.configuration.group_layers(context.metadata.image, question.group_id)
         )
-        end, log_start = (
-            replica.latest_offset(read_committed=settings.read_committed),
-            replica.log.start_offset,
-        )
+        end = replica.latest_offset(read_committed=settings.read_committed)
+        log_start = replica.log.start_offset
         stored = _stored_start(question, settings, range(log_start, end))
         if stored is None:
             return replace(question.unanswered(), counts=TaskCounts(0, 0))

@@ -83,7 +83,8 @@ async def _write(context: ShareContext, topic_id: bytes, index: int, sent: bytes
     traffic = context.traffic[topic_id]
     traffic.records_in += appended.last_offset - appended.first_offset + 1
     traffic.bytes_in += len(batch)
-    commit, deadline = AwaitedCommit(), context.clock.monotonic() + COMMIT_TIMEOUT
+    commit = AwaitedCommit()
+    deadline = context.clock.monotonic() + COMMIT_TIMEOUT
     if not replica.await_commit(appended.last_offset + 1, deadline, commit) and (code := await commit.code):
         raise KafkaError(code)
 
@@ -94,7 +95,8 @@ async def _append(
     leader = replica.check_append(_ACKS_ALL)
     if shortage := why_no_room(leader, replica.settings.min_insync_replicas):
         _check_reserve(context, replica, len(batch), shortage)
-    now, now_ms = context.clock.monotonic(), context.clock.wall_ms()
+    now = context.clock.monotonic()
+    now_ms = context.clock.wall_ms()
     try:
         appended = replica.append(batch, _ACKS_ALL, now, now_ms, origin, is_urgent=bool(shortage))
         if isinstance(appended, QueuedAppend):

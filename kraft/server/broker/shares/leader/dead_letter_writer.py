@@ -104,7 +104,8 @@ class DeadLetterWriter:
 
     def _report(self, error: KafkaError) -> None:
         if self.problem is None or self.problem.code is not error.code:
-            topic, records = self._core.settings.dead_letter_topic, self._core.awaiting_dead_letter
+            topic = self._core.settings.dead_letter_topic
+            records = self._core.awaiting_dead_letter
             self._events.warning("share.dead_letters.waiting", to=topic, records=records, reason=str(error))
         self.problem = KafkaError(error.code, error.message)  # without the traceback, which has the batch
 
@@ -121,7 +122,8 @@ class DeadLetterWriter:
 
     async def _write_all(self) -> None:
         """Try each dead letter once. One that is too large, or awaits a repair, holds back no other."""
-        core, offset = self._core, 0
+        core = self._core
+        offset = 0
         problem: KafkaError | None = None
         while dead := list(islice(core.dead_records(offset), DEAD_LETTERS_AT_ONCE)):
             if not core.settings.dead_letter_topic:
@@ -132,7 +134,8 @@ class DeadLetterWriter:
             topic = await self._topic(core.settings.dead_letter_topic)
             config = self._broker.configuration.log_config(self._broker.metadata.image, topic.name)
             limit = min(config.max_message_bytes, config.segment_bytes)
-            copies, committed = core.settings.dead_letter_copies_record, core.settings.read_committed
+            copies = core.settings.dead_letter_copies_record
+            committed = core.settings.read_committed
             reader = DeadLetterReader(
                 self._replica, core.key.group_id, dead, copies=copies, read_committed=committed
             )
@@ -144,7 +147,8 @@ class DeadLetterWriter:
                     sizes = f"{len(batch)} bytes, and max.message.bytes of {topic.name} allows {limit}"
                     reason = f"the dead letter of offset {group[0].offset} has {sizes}"
                     problem = KafkaError(ErrorCode.MESSAGE_TOO_LARGE, reason)
-            offset, problem = reader.next_offset, problem or reader.damage
+            offset = reader.next_offset
+            problem = problem or reader.damage
         if problem is not None:
             raise problem
 
@@ -179,7 +183,8 @@ class DeadLetterWriter:
 
     async def _build(self, group: list[DeadLetter], limit: int) -> bytes:
         """A batch of dead letters. A record that needed compression in its topic is compressed again."""
-        now_ms, codec = self._broker.clock.wall_ms(), group[0].compression
+        now_ms = self._broker.clock.wall_ms()
+        codec = group[0].compression
         records = [(now_ms, each.key, each.value, each.headers) for each in group]
         if codec is Compression.NONE or BATCH_OVERHEAD + group[0].size <= limit:
             return build_batch(records)
@@ -193,7 +198,8 @@ class DeadLetterWriter:
 
     async def _topic(self, name: str) -> TopicImage:
         """The dead letter topic, if the configuration allows its use. Raises KafkaError."""
-        settings, metadata = self._core.settings, self._broker.metadata
+        settings = self._core.settings
+        metadata = self._broker.metadata
         if not name.startswith(settings.dead_letter_prefix):
             reason = f"the name must start with {settings.dead_letter_prefix}"
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, reason)

@@ -123,7 +123,8 @@ class DeadLetterReader:
             self._add_missing(end)
 
     def _read_batch(self, batch: bytes) -> LogSteps[None]:
-        header, dead = read_header(batch), self._dead
+        header = read_header(batch)
+        dead = self._dead
         single = header._replace(record_count=1)
 
         def add_some(cursor: RecordCursor) -> bool:
@@ -180,7 +181,8 @@ def grouped(dead_letters: Iterable[DeadLetter], room: int) -> Iterator[list[Dead
     for each in dead_letters:
         if group and size + each.size > room:
             yield group
-            group, size = [], 0
+            group = []
+            size = 0
         group.append(each)
         size += each.size
     if group:

@@ -126,7 +126,8 @@ class SharePartitionDriver:
         self._dead_letters: DeadLetterWriter | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
-        self._lease_end = self._reports_at = -inf
+        self._lease_end = -inf
+        self._reports_at = -inf
         self._found_no_state = False
         """A state that is new or was lost tells nothing about locks, so no claims are awaited."""
         self._stored_epoch = 0
@@ -171,7 +172,8 @@ class SharePartitionDriver:
         """Whether the member could acquire a record."""
         if (core := self.core) is None:
             return False
-        end, now = self._log_end(core), self._now()
+        end = self._log_end(core)
+        now = self._now()
         core.note_demand(member, end, now)
         return core.has_supply_for(member, end, now)
 
@@ -191,7 +193,8 @@ class SharePartitionDriver:
 
     def bytes_ahead(self, enough: int) -> int:
         """The bytes from the next record to acquire on, counted up to `enough`."""
-        core, log = self.core, self.replica.log
+        core = self.core
+        log = self.replica.log
         if core is None or not core.supply(end := self._log_end(core)):
             return 0
         if is_remote(log, offset := max(core.next_offset, log.start_offset)):
@@ -206,10 +209,12 @@ class SharePartitionDriver:
         self, member: str, allowance: Allowance
     ) -> tuple[list[tuple[int, int, int]], list[Payload]] | None:
         """Acquire records. Returns their ranges and their batches, or None. Raises KafkaError."""
-        core, batches = self.core, self._batches
+        core = self.core
+        batches = self._batches
         if core is None:
             return None
-        end, now = self._log_end(core), self._now()
+        end = self._log_end(core)
+        now = self._now()
         core.note_demand(member, end, now)
         if not core.supply(end):
             return None
@@ -265,7 +270,8 @@ class SharePartitionDriver:
 
         Returns whether `request.write_ended` will be called. Renewals alone need no write.
         """
-        core, now = self.core, self._now()
+        core = self.core
+        now = self._now()
         self.wake()
         if core is None and claims:
             self._stays_until = now + CLAIM_GRACE
@@ -300,11 +306,14 @@ class SharePartitionDriver:
 
     def summary(self) -> ShareSummary | None:
         """The figures; None unless the state is loaded."""
-        core, replica = self.core, self.replica
+        core = self.core
+        replica = self.replica
         if core is None or self._state is State.CLOSED or replica.role is not self.role:
             return None
-        start, end = max(core.start, replica.log.start_offset), self._log_end(core)
-        depth, problem = core.depth(start, end), self._dead_letters and self._dead_letters.problem
+        start = max(core.start, replica.log.start_offset)
+        end = self._log_end(core)
+        depth = core.depth(start, end)
+        problem = self._dead_letters and self._dead_letters.problem
         if depth:
             self._find_oldest()
         else:
@@ -374,7 +383,8 @@ class SharePartitionDriver:
     def _begin_write(self, core: SharePartition) -> None:
         """Send all changes so far to the share coordinator."""
         self._state = next_state(self._state, Event.BEGAN)
-        self._in_write, self._for_next_write = self._for_next_write, []
+        self._in_write = self._for_next_write
+        self._for_next_write = []
         self._context.persister.write(core.begin_write(), partial(self._end_write, core, self._now()))
 
     def _end_write(self, core: SharePartition, began: float, outcome: Outcome) -> None:
@@ -395,10 +405,12 @@ class SharePartitionDriver:
             core.write_succeeded(self._now())
             self._batches.finish(core.start)
         self.wake()
-        unleased, self.unleased = self.unleased, {}
+        unleased = self.unleased
+        self.unleased = {}
         for fetch in unleased:
             self._loop.call_soon(fetch.attempt)
-        requests, self._in_write = self._in_write, []
+        requests = self._in_write
+        self._in_write = []
         for request in requests:
             request.write_ended(self.replica.key, code)
 
@@ -413,7 +425,9 @@ class SharePartitionDriver:
 
     def _serve(self, core: SharePartition) -> None:
         """Offer the records to the oldest fetches, until no record is left."""
-        end, served, told = self._log_end(core), 0, 0
+        end = self._log_end(core)
+        served = 0
+        told = 0
         if core.supply(end):
             for fetch in tuple(self.waiting):
                 supply = core.supply(end)
@@ -438,7 +452,8 @@ class SharePartitionDriver:
             self._timer = self._loop.call_later(delay, self._timer_fired)
 
     def _timer_fired(self) -> None:
-        self._timer, self._timer_at = None, inf
+        self._timer = None
+        self._timer_at = inf
         if self.core is not None and self.core.next_deadline <= (now := self._now()):
             self.core.expire(now)
         self.wake()
@@ -452,7 +467,8 @@ class SharePartitionDriver:
             self._load_or_backoff = self._context.tasks.start(self._load())
 
     async def _load(self) -> None:
-        context, replica = self._context, self.replica
+        context = self._context
+        replica = self.replica
         key = ShareKey(self.group_id, UUID(bytes=replica.key[0]), replica.index)
         try:
             stored = await self._read_state(key)
@@ -486,7 +502,8 @@ class SharePartitionDriver:
 
     def _await_claims(self, core: SharePartition, inherited_end: int) -> None:
         def reported() -> list[str]:
-            key, epoch = self.replica.key, self.role.epoch
+            key = self.replica.key
+            epoch = self.role.epoch
             return [each.reporter for each in self.sessions if each.report_epochs.get(key) == epoch]
 
         def end_grace() -> None:
@@ -504,7 +521,8 @@ class SharePartitionDriver:
 
         Other records take the lost offsets, and would count as finished.
         """
-        persister, log = self._context.persister, self.replica.log
+        persister = self._context.persister
+        log = self.replica.log
         try:
             stored = await persister.read(key, self.role.epoch)
         except KafkaError as error:
@@ -528,7 +546,8 @@ class SharePartitionDriver:
 
     async def _first_offset(self) -> int:
         """Resolve `share.auto.offset.reset`. Raises KafkaError, StorageError."""
-        context, replica = self._context, self.replica
+        context = self._context
+        replica = self.replica
         self._check_role()
         reset = context.settings(self.group_id).auto_offset_reset
         if reset == "earliest":
@@ -561,4 +580,5 @@ class SharePartitionDriver:
             self._loop.call_soon(request.write_ended, self.replica.key, code)
         for fetch in self.waiting:
             self._loop.call_soon(fetch.attempt)
-        self._in_write, self._for_next_write = [], []
+        self._in_write = []
+        self._for_next_write = []

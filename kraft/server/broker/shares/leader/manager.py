@@ -68,7 +68,8 @@ class SharePartitionManager:
         earlier epoch, and the report is noted for that epoch.
         """
         epoch = self._replicas.find(*key).leads().epoch
-        session.reporter, session.report_epochs[key] = member, epoch
+        session.reporter = member
+        session.report_epochs[key] = epoch
         if epoch > 0:
             driver = self.find_for_fetch(session, key)
             if locks > (0 if driver.core is None else driver.core.locks_of(session.member_id)):
@@ -106,7 +107,8 @@ class SharePartitionManager:
         Each broker asks all share coordinators before each round of retention. So followers spare those
         records too, and a new leader resumes the dead letters of a group that has no members.
         """
-        broker, image = self.context.broker, self.context.broker.metadata.image
+        broker = self.context.broker
+        image = self.context.broker.metadata.image
         if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
             return SparedRecords({}, is_complete=image.offset >= 0)
         groups = image.configs.names(ConfigResourceType.GROUP, _DEAD_LETTER_TOPIC)

@@ -31,7 +31,9 @@ class RollCall:
         reported: Callable[[], Iterable[str]],
         on_complete: Callable[[], None],
     ) -> None:
-        self._find_claimers, self._reported, self._on_complete = find_claimers, reported, on_complete
+        self._find_claimers = find_claimers
+        self._reported = reported
+        self._on_complete = on_complete
         self._awaited: set[str] | None = None
 
     async def run(self, seconds: float) -> None:

@@ -58,7 +58,8 @@ class _Records:
 
     def between(self, first: int, end: int) -> bytes:
         """The records with these numbers. Raises KafkaError."""
-        data, positions = self._data, self._positions
+        data = self._data
+        positions = self._positions
         if end >= len(positions):
             starts = record_starts(data, positions[-1], end + 1 - len(positions))
             if starts[-1] > len(data):
@@ -131,7 +132,8 @@ class StoredBatches:
         self._reader = CommittedReader(replica)
         self._windows: list[_Window] = []
         """At most two, the latest used first. Redeliveries thus do not push out the new records."""
-        self.start = self.end = 0
+        self.start = 0
+        self.end = 0
         self.awaited: Load | None = None
         """The load of the batches at which the last acquisition has stopped."""
 
@@ -141,7 +143,9 @@ class StoredBatches:
             self._read_committed = read_committed
             self._reader = CommittedReader(self._replica, read_committed=read_committed)
             self.clear()
-        self.start, self.end, self.awaited = self._replica.log.start_offset, end, None
+        self.start = self._replica.log.start_offset
+        self.end = end
+        self.awaited = None
 
     def finish(self, start: int) -> None:
         """End an acquisition. Keeps only the batches that are in memory, and have offsets from `start` on."""
@@ -161,7 +165,8 @@ class StoredBatches:
                     if window is not self._windows[0]:
                         self._windows.reverse()
                     return batch
-            log, read = self._replica.log, partial(self._window_at, offset)
+            log = self._replica.log
+            read = partial(self._window_at, offset)
             if self.awaited is not None:
                 return None
             new = read() if log.integrity.is_fresh(offset) else self._reader.attempt(offset, read)
@@ -220,7 +225,8 @@ class StoredBatches:
     def _batch(
         self, header: BatchHeader, data: memoryview | LogSlice, aborted: Collection[int]
     ) -> StoredBatch:
-        first, attributes = header.base_offset, header.attributes
+        first = header.base_offset
+        attributes = header.attributes
         end = first + header.last_offset_delta + 1
         is_deliverable = header.record_count > 0 and not attributes & CONTROL
         if is_deliverable and header.producer_id in aborted:
@@ -231,7 +237,8 @@ class StoredBatches:
         """One valid batch that has the acquired ranges: the stored batch, or a shortened copy."""
         if not SHORTENED_FROM <= batch.size <= MAX_SHORTENED_BYTES or batch.is_damaged:
             return batch.data
-        header, count = batch.header, sum([end - first for first, end in ranges])
+        header = batch.header
+        count = sum([end - first for first, end in ranges])
         # After a compaction, a record's offset no longer tells its position.
         has_gaps = header.record_count != batch.end - batch.first
         if has_gaps or not 2 * count <= header.record_count <= MAX_SHORTENED_RECORDS:

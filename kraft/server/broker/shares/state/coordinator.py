@@ -81,7 +81,8 @@ class ShareCoordinator:
 
         `outcome_of` reads the future. None stands for an unknown command of another broker.
         """
-        submit, observe = self.runtime.submit, self.runtime.observe
+        submit = self.runtime.submit
+        observe = self.runtime.observe
         topics = self._context.metadata.image.topics
         match command:
             case WriteState(name, change):
@@ -148,7 +149,8 @@ class ShareCoordinator:
 
     async def _prune(self, index: int, offset: int) -> None:
         """Sync first: a power loss must not take the new snapshots when the old ones are gone."""
-        partition, shard = self._context.replicas.get(SHARE_GROUP_STATE, index), self.runtime.shard(index)
+        partition = self._context.replicas.get(SHARE_GROUP_STATE, index)
+        shard = self.runtime.shard(index)
         if partition is None or shard is None or offset <= partition.log.start_offset:
             return
         await self._context.sync([partition])

@@ -110,7 +110,8 @@ class StatePersister:
 
     def _send(self, pending: _PendingCommand) -> None:
         """Give a command to the leader of its shard. `_finish_or_retry` gets the outcome."""
-        command, topic = pending.command, self._context.metadata.image.topics.by_name.get(SHARE_GROUP_STATE)
+        command = pending.command
+        topic = self._context.metadata.image.topics.by_name.get(SHARE_GROUP_STATE)
         if topic is None or self._tasks.is_closed:
             # A share partition with writes has a state, so then only this broker's metadata are behind.
             code = (
@@ -135,7 +136,8 @@ class StatePersister:
         timeout = self._coordinator.write_timeout + 1
         try:
             while queue.waiting:
-                sent, queue.waiting = queue.waiting[:COMMANDS_PER_CALL], queue.waiting[COMMANDS_PER_CALL:]
+                sent = queue.waiting[:COMMANDS_PER_CALL]
+                queue.waiting = queue.waiting[COMMANDS_PER_CALL:]
                 values: Sequence[object] = [_UNAVAILABLE] * len(sent)
                 if (peer := self._context.peer(broker_id)) is not None:
                     commands = [encode_command(shard, pending.command) for shard, pending in sent]
@@ -228,7 +230,8 @@ class StatePersister:
         commands: dict[ShareKey, StateCommand] = {}
         for (key, start), state in zip(starts.items(), await self.summaries(list(starts)), strict=True):
             if isinstance(state, StoredState) or state is _NO_STATE:
-                name, seen = name_of(key), state.state_epoch if isinstance(state, StoredState) else UNSET
+                name = name_of(key)
+                seen = state.state_epoch if isinstance(state, StoredState) else UNSET
                 commands[key] = DeleteState(name, seen) if start is None else ResetState(name, seen, start)
         return (starts.keys() - commands) | await self._failed_among(commands)
 
