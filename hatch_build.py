@@ -11,8 +11,6 @@
 The compiler works on a copy of the packages: a library beside its source would hide later changes.
 """
 
-from __future__ import annotations
-
 import os
 import runpy
 import shlex

@@ -7,8 +7,6 @@ Without a folder of release files, the script builds the sdist and this machine'
 a C compiler, MIT Kerberos with its headers and its KDC, a package index, and free ports from 9092 on.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -9,8 +9,6 @@ There is no wheel for all platforms. pip would prefer it to the sdist, which com
 The script builds nothing while a page has results of an earlier release, and its subject has changed since.
 """
 
-from __future__ import annotations
-
 import re
 import runpy
 import shutil

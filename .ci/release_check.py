@@ -9,8 +9,6 @@ tests often wait for processes, so several stages run at a time. `test-alone` ne
 for them. The simulations follow one by one, because each uses all cores.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -3,8 +3,6 @@
 A check names the files that it ignores. All others are its subject, and so is a file in a new folder.
 """
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 from collections.abc import Iterable

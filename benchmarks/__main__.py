@@ -4,8 +4,6 @@ The benchmarks use real node processes and real clients. A final table shows eac
 benchmarks/README.md explains the figures.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import dataclasses

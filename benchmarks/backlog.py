@@ -3,8 +3,6 @@
 The reader is a process of its own, so that the producer does not wait for the reader's interpreter.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

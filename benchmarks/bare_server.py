@@ -5,8 +5,6 @@
 Prints its port, then serves until its standard input ends. Uses the same event loop as a node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The context of every benchmark: run length, clusters of real processes, and meters."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

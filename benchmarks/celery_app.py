@@ -4,8 +4,6 @@ Each counted task appends a byte to a file, whose size is therefore the count. E
 has the name of an action and a number. The client does the action, and prints its result.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """confluent-kafka clients as the benchmarks use them. Everything here blocks: call it in a thread."""
 
-from __future__ import annotations
-
 import time
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Installs the checkout's compiled wheel into `.venv/compiled`: `python -m benchmarks.compiled_build`."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -7,8 +7,6 @@ A fourth host has the producer and the bridge. Each host is a network namespace,
 The command fails if a wait exceeds the bound, or an acknowledged record is missing at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

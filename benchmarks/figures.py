@@ -1,7 +1,5 @@
 """Measured figures, and the table that shows them."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import statistics

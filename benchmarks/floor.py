@@ -1,7 +1,5 @@
 """Baselines: the same work without a broker, measured in the same run to reveal a noisy machine."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

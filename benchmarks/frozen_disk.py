@@ -1,7 +1,5 @@
 """A file system that can be frozen; see `chaos.harness.frozen_disks`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

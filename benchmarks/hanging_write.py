@@ -1,7 +1,5 @@
 """Times single records while a large write hangs on FUSE: `python -m benchmarks.hanging_write DIRECTORY`."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import sys

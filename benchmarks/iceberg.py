@@ -6,8 +6,6 @@
 4. The cost of upserts with ten times the keys, in the writer and in `kraft sql`. `--upserts` runs only this.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -4,8 +4,6 @@ The start is that of `large_restarts`, with the same properties for kraft-node a
 needs a descriptor and two mappings for each replica: see `ulimit -Hn` and `vm.max_map_count`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -3,8 +3,6 @@
 The clients sleep between records, so that they leave the cores to the nodes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 import threading

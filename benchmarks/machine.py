@@ -1,7 +1,5 @@
 """Machine details and process resource usage, read from /proc."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import platform

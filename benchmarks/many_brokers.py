@@ -8,8 +8,6 @@ the active controller is killed, and ten brokers restart one after the other. Th
 lost or stored twice, or if an election had no cause.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """Writes the figures of the pages from the stored results: `python -m benchmarks.pages`."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 from pathlib import Path

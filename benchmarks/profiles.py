@@ -1,7 +1,5 @@
 """Profiles of the nodes while something is measured, taken by `sampler/sitecustomize.py` inside them."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import os

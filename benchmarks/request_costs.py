@@ -3,8 +3,6 @@
 The nodes get the same prebuilt requests in short turns, so a change in the machine's speed affects all alike.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The stored figures of each benchmark, from which the pages are written."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

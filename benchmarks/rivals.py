@@ -1,7 +1,5 @@
 """Runs a cluster of kraft-node or of Apache Kafka from the same properties, with default settings."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

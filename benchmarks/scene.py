@@ -1,7 +1,5 @@
 """A cluster for repeated faults: three controllers, three brokers, one partition with three replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

@@ -5,8 +5,6 @@ the header of every batch within `fetch.max.bytes`, however few records it hands
 ask for little more than their records need.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Mapping, Set

@@ -4,8 +4,6 @@ A mount namespace needs a process of its own. Prints the p99 in seconds without 
 backlog, and the reader's MB/s.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """The tables of docs/benchmarks.md: a few figures for users, with two digits and their range."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The tables of benchmarks/RESULTS.md: all figures of a run, with their ranges and ratios."""
 
-from __future__ import annotations
-
 import itertools
 import textwrap
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The time runs from the node's start until every partition has acknowledged a rec
 Needs Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -4,8 +4,6 @@ An idempotent confluent-kafka producer sends a small record every 2 ms from its 
 acknowledgement times.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -5,8 +5,6 @@ Each round therefore starts a cluster of each version, and gives both the same l
 figure is the median of the rounds' ratios: this version's cost divided by the other version's cost.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

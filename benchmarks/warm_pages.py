@@ -5,8 +5,6 @@ several times more than writing it, so the benchmark would measure the host. A f
 as the brokers will write, and shrinks just ahead of them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Three nodes with both roles and thousands of partitions, all with records, to be stopped and started."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """`kraft chaos`: the demo, simulations, trials of real processes, and the judge of histories."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`python -m chaos check FILE`: check the recorded history of a run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

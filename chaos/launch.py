@@ -4,8 +4,6 @@
 path, and an application may have its own `chaos`. So the child runs this file, which knows its own folder.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`kraft chaos search`: new seeds of all simulations, for a given time."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Sequence

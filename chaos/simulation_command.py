@@ -1,7 +1,5 @@
 """`python -m chaos sim` and `python -m chaos mutants`: seeded histories in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal

@@ -3,8 +3,6 @@
 Pure; times are passed in as seconds of one clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Commands import their modules on use, so that `--help` and a node's start stay quick.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated

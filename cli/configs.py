@@ -1,7 +1,5 @@
 """`kraft-node configs check` and `configs show`: read a configuration as `run` does, and start nothing."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Iterable, Mapping, Sequence

@@ -16,8 +16,6 @@ Kafka's habits proves nothing. Only contents that Kafka never writes count:
 The last mark needs both halves, since a script or an editor can produce either.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

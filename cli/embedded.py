@@ -1,7 +1,5 @@
 """Runs and completes commands inside another program. Both need a thread without an event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

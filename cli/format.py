@@ -1,7 +1,5 @@
 """`kraft-node format`: prepare a node's directories, with the users that the cluster begins with."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

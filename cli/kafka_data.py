@@ -4,8 +4,6 @@ The files have the same names as a node's own. A broker would not find the topic
 and would serve as an empty broker. `kraft.server.takeover` is loaded only where it has work.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

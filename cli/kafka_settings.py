@@ -1,7 +1,5 @@
 """Reads Kafka's settings for a node that takes over. A setting is refused only if ignoring it would harm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

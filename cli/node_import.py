@@ -4,8 +4,6 @@ pysyncobj would load that library, seven megabytes, for a transport that nodes d
 library when its configuration needs certificates or tokens.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Prints plain lines. The reader of stdout may go away: a closed terminal, or `| head`."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -4,8 +4,6 @@ Handles the forms that programs and scripts use. Returns None for anything else,
 Typer, which has the same options, then takes over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

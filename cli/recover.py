@@ -1,7 +1,5 @@
 """`kraft-node recover`: make a stopped controller the only voter, after the loss of its quorum's majority."""
 
-from __future__ import annotations
-
 import os
 import socket
 from concurrent.futures import ThreadPoolExecutor

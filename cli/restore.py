@@ -4,8 +4,6 @@ The file `restore.json` keeps the choice. So the same command line starts the no
 '2h ago' means by then, and whether or not the backup still exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """`kraft-node run`: gather the configuration from its three sources and run one node."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -7,8 +7,6 @@ A checkpoint's value is a version (int16), the offset `end` (int64), and a zlib 
 each listed offset from the previous one (int64 each, the first from 0).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ ShardDecision(records, reply)`, and only `replay(record)` changes durable state.
 `coordinator-common` (`CoordinatorShard`, `CoordinatorResult`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, Final, Protocol, runtime_checkable

@@ -7,8 +7,6 @@ The crate holds the GIL while it compiles. A long expression is therefore cut in
 `|`. Alternatives inside parentheses stay in one piece, which `MAX_SIZE` limits.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ The engine is Rust's regex crate, which pydantic-core ships in wheels for glibc,
 bindings have no wheels for musl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 

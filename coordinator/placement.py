@@ -1,7 +1,5 @@
 """Maps a group or transactional id to its internal partition exactly as Kafka does, for Kafka's tools."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

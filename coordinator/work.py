@@ -1,7 +1,5 @@
 """Long computations that count their cost, so that a core without a clock can split them into steps."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 

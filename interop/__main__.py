@@ -10,8 +10,6 @@ Every client runs the same steps; see interop/README.md. The exit status is 1 if
 - no client could be run, or a named client could not be run.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 `python -m interop.apache_kafka` runs the node until Ctrl-C. It needs Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -1,7 +1,5 @@
 """The available clients: their requirements, installation and command lines."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Runs one client's script and parses its output."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

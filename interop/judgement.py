@@ -1,7 +1,5 @@
 """Compares outcomes with Apache Kafka's and with the known differences."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Fetches Java programs from Maven Central, and runs them as servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """The generated part of `docs/compatibility.md`, and the table on the terminal."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

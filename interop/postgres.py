@@ -1,7 +1,5 @@
 """A PostgreSQL server on loopback, for one trial or test. Such a test has the marker `tools`."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile

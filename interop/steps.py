@@ -4,8 +4,6 @@ The scripts print these step names. A recording of the same client on Apache Kaf
 overrides `EXPECTED`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

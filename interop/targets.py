@@ -1,7 +1,5 @@
 """The clusters that clients are run against."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass

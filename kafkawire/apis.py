@@ -6,8 +6,6 @@ FindCoordinator 0, librdkafka OffsetForLeaderEpoch 2). The maximum versions are 
 The exceptions are versions of unsupported features.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, IntEnum, auto
 from types import MappingProxyType

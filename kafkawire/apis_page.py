@@ -3,8 +3,6 @@
 `python -m kafkawire.apis_page > docs/protocol.md` writes the page; a test compares the two.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

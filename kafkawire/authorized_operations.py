@@ -1,7 +1,5 @@
 """The authorized operations of an unrestricted client (Kafka's `AclEntry.supportedOperations`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -6,8 +6,6 @@ Decompression stops at most one buffer beyond its limit, so that a small batch c
 Functions import cramjam on first use, which saves 1.4 MB in nodes that need no codec.
 """
 
-from __future__ import annotations
-
 import mmap
 import zlib
 from collections.abc import Callable, Iterator

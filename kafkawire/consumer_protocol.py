@@ -7,8 +7,6 @@ subscription  version int16 · [topic string] · user data bytes?
 assignment    version int16 · [topic string · [partition int32]] · user data bytes?
 """
 
-from __future__ import annotations
-
 import struct
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """Durations as text: as people write them in flags and options, and in the offset reset `by_duration:`."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Final

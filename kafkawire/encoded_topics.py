@@ -1,7 +1,5 @@
 """The topics of a Metadata response in encoded form, which many responses can share."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kafkawire.apis import APIS, ApiKey

@@ -3,8 +3,6 @@
 Names, numbers and the `retriable` property follow `org.apache.kafka.common.protocol.Errors`.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

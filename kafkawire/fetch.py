@@ -9,8 +9,6 @@ sessions (KIP-227), 9 leader epochs (KIP-320), 11 racks (KIP-392); 12 is flexibl
 14, 17 and 18 concern tiered storage and followers.
 """
 
-from __future__ import annotations
-
 from kafkawire.frequent.fetch_request import (
     MAX_PARTITIONS,
     FetchPartition,

@@ -4,8 +4,6 @@ The reader suits `asyncio.BufferedProtocol`. The transport writes into one reuse
 into that buffer. A frame is copied only if it crosses the buffer's end.
 """
 
-from __future__ import annotations
-
 import mmap
 from struct import Struct
 from typing import Final

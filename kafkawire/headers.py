@@ -5,8 +5,6 @@ client id is a plain nullable string even in version 2, so that a broker can rea
 version (KIP-511).
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -7,8 +7,6 @@ not exist, and the source runs until the next build.
 `hatch_build.py` runs this file before anything is installed, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import MutableSequence
 from importlib import import_module

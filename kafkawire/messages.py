@@ -4,8 +4,6 @@ The functions select a message class by API key, so their results are untyped. E
 and its codec compiled, on first use.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import import_module
 from struct import Struct

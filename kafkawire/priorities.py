@@ -4,8 +4,6 @@ A priority is an int, and a higher priority comes first. Priority 0 is the topic
 has a topic of its own, whose name begins with the topic's name, so that a prefixed ACL covers both.
 """
 
-from __future__ import annotations
-
 import re
 
 PRIORITIES = range(-9, 10)

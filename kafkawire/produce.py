@@ -8,8 +8,6 @@ Source: `ProduceRequest.json` and `ProduceResponse.json` of Kafka 4.2. Version 5
 transactions of version 2 (KIP-890), 13 refers to topics by id (KIP-516).
 """
 
-from __future__ import annotations
-
 from kafkawire.frequent.produce_request import (
     MAX_PARTITIONS,
     ProducePartition,

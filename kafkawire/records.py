@@ -17,8 +17,6 @@ covers only the bytes after itself, so a broker can set base offset and leader e
 Source: KIP-98 and `org.apache.kafka.common.record.DefaultRecordBatch`.
 """
 
-from __future__ import annotations
-
 from kafkawire.batches.builder import Headers, NewRecord, build_batch
 from kafkawire.batches.control_records import (
     ControlRecord,

@@ -7,8 +7,6 @@ The libraries of persistent maps offer no such comparison. They also iterate in 
 differs between processes, so a seed would no longer determine a simulation.
 """
 
-from __future__ import annotations
-
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 from itertools import chain, compress, repeat
 from operator import is_not

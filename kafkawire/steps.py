@@ -19,8 +19,6 @@ Nested work uses `yield from`. All other callers use the functions of this modul
 know that a generator ends by raising StopIteration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
 from typing import Any, overload

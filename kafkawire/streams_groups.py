@@ -5,8 +5,6 @@ tell its operator about the application. As Kafka without streams groups does, t
 the request, and answers UNSUPPORTED_VERSION.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

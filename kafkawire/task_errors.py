@@ -4,8 +4,6 @@ An error is one text. Its first line names the error, and any further lines are 
 has these two parts as two headers. Apache Kafka has neither header.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Handlers therefore know nothing of quotas, and only a throttled client pays for the field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from struct import Struct, calcsize

@@ -5,8 +5,6 @@ In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `
 `kraft/_bundled`. Only the node's own process puts that folder first on its path.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

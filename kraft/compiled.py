@@ -5,8 +5,6 @@ nodes call it. Compiled code checks types, and cannot be patched or subclassed, 
 the simulations run the source on every build.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.machinery import EXTENSION_SUFFIXES, ModuleSpec

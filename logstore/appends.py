@@ -6,8 +6,6 @@ before, and other appends are answered with `Busy`, unless they join a `WriteCha
 preceded the write, such as that of a producer's sequence number, still holds when the batches are counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The one answer of a log that cannot do something yet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

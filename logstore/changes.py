@@ -16,8 +16,6 @@ This module has no lock, because each queue of a log has exactly one runner. doc
 design, with the order of writes and syncs for each change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import IntEnum
 from functools import partial

@@ -13,8 +13,6 @@ The offset checkpoints look alike, so a misplaced page could turn high watermark
 before the checksum, `#<file name> 0 0`, tells them apart.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The configuration of one log, with Kafka's names and defaults."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Final
 

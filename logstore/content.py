@@ -5,8 +5,6 @@ share. The changes themselves have their own modules: `rolling`, `copying`, `tru
 changes the files in an order that is recoverable after a crash at any point (docs/design/log.md).
 """
 
-from __future__ import annotations
-
 import contextlib
 import weakref
 from collections.abc import Callable, Generator, Iterator, Sequence

@@ -5,8 +5,6 @@ queues its small appends. Any other append is one queued change, which also make
 batches. A *run* is a series of batches that goes into one segment with one write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Tracks a log's recovery point, and the files that need a sync."""
 
-from __future__ import annotations
-
 from logstore.checkpoints import LEADER_EPOCHS
 from logstore.disk.storage import DirectoryNames, Storage, Syncable
 from logstore.segments.segment_files import FileSync

@@ -5,8 +5,6 @@ leader returns the largest earlier epoch, and the follower asks again (KIP-279).
 `org.apache.kafka.storage.internals.epoch.LeaderEpochFileCache`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

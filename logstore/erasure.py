@@ -8,8 +8,6 @@ and transaction markers stay whole. So the copy has no gap in its offsets, and a
 leader epochs, producers and transactions from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

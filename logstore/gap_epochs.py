@@ -4,8 +4,6 @@ A recovery could not rebuild such epochs from the batches (see `EpochCache.assig
 be ahead of its log: a start drops the epochs past the log's end.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

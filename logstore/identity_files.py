@@ -5,8 +5,6 @@ that cannot be parsed, is truncated, or differs from the copy in a single charac
 was made on purpose, by a node or an operator. So was the removal of the file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

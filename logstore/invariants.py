@@ -7,8 +7,6 @@ An exception could be swallowed by the root of a request, a loop or a thread. So
 process's watchers, at the place of the violation. A node's watcher ends the process and never returns.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import NoReturn

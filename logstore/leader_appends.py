@@ -5,8 +5,6 @@
 `logstore.copying`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -7,8 +7,6 @@ wait for a queued change of files answers `Busy` (`logstore.changes`). docs/desi
 Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -14,8 +14,6 @@ A release before 0.6.0 would leave the file stale. So a log begins its manifest 
 `LogConfig.keeps_manifest`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -7,8 +7,6 @@ rest without a pause, so both directories have the same batches, and the log can
 Batches are copied once. A segment is copied again if it was truncated or replaced meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable

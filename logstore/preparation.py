@@ -13,8 +13,6 @@ prepared at once, and a larger batch in steps (see `logstore.steps`).
 Source: `LogValidator`, with `BrokerCompressionType` for the names.
 """
 
-from __future__ import annotations
-
 from kafkawire.aliases import Buffer
 from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.compression import DEFAULT_LIMIT, Compression

@@ -3,8 +3,6 @@
 Source: `LogValidator.validateRecord`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kafkawire.aliases import Buffer

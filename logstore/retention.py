@@ -3,8 +3,6 @@
 Only whole segments below the high watermark are deleted, oldest first and without gaps.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from itertools import takewhile

@@ -13,8 +13,6 @@ so for each rule, and the rule that gets furthest wins. So a log never has a gap
 `org.apache.kafka.storage.internals.log.UnifiedLog.deleteOldSegments`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 

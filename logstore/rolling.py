@@ -5,8 +5,6 @@ nothing: a start recovers the old segment until the log's next sync has passed t
 StorageError the old segment stays active, and the log stays usable.
 """
 
-from __future__ import annotations
-
 from logstore.busy import Busy
 from logstore.changes import Change, ChangeKind
 from logstore.content import LogContent

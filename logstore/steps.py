@@ -13,8 +13,6 @@ closed at any step. A node takes these steps with `run_steps` (`kraft/server/ste
 and tests, which may wait for the disk, use `run`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 A check for expiry costs as much as the deadlines that are due, however many others there are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf

@@ -8,8 +8,6 @@ batches in front of old ones, or bring back a dropped segment behind a shorter l
 All functions raise StorageError, which fails the log.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 

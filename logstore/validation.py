@@ -4,8 +4,6 @@ The order and the error codes follow Kafka's `ProduceRequest.validateRecords`,
 `UnifiedLog.analyzeAndValidateRecords` and `LogValidator`. `logstore.record_checks` checks the records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final

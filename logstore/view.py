@@ -5,8 +5,6 @@ more: the segments' bounds, the leader epochs, the state of compaction, and the 
 offset. Nothing in this module changes a record or a file. A read that meets damage reports the damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 

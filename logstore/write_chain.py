@@ -7,8 +7,6 @@ A batch is checked and stamped when it joins, as if the batches before it were i
 write can still fail. Such a failure refuses all uncounted batches, whose offsets would leave a gap.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ and only keeps the backup from counting as healthy. An entry for `ALL_TOPICS` co
 or the prefix's marker is lost, or the list is too short for all findings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Names and values of the metadata calls between nodes, shared by both sides."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from uuid import UUID
 

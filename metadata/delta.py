@@ -3,8 +3,6 @@
 Brokers react to deltas, never to raw records. So they handle one batch, many batches and a snapshot alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import NamedTuple

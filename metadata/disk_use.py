@@ -1,7 +1,5 @@
 """The space of a broker's log directories, as heartbeats carry it to the active controller."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

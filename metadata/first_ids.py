@@ -21,8 +21,6 @@ of 2 in a billion. Two clusters with fewer than 1,000 schemas each share a schem
 million.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from uuid import UUID
 

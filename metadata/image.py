@@ -6,7 +6,6 @@ cluster are `SharedMap`s, so a change costs little however large they are; see d
 """
 
 # ruff: noqa: PLC0414 - the parts of a topic are exported from here
-from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum

@@ -5,8 +5,6 @@ offline permanently. Between the steps of a large decision, partitions may still
 quorum leader completes those elections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from metadata.delta import MetadataDelta

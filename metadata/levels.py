@@ -4,8 +4,6 @@ Nodes write only what the finalized level allows. Nodes of different releases ca
 go back to its earlier release, until `kraft features upgrade` raises the level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum
 from types import MappingProxyType

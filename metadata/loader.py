@@ -1,7 +1,5 @@
 """Builds images from committed records and snapshots, and passes them to publishers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol

@@ -5,8 +5,6 @@ independently of Raft indexes. A record's offset is known when it is decided, an
 expected offset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import Protocol

@@ -1,7 +1,5 @@
 """What a replica of a leaderless partition reports of its log, and how two such logs compare."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 from uuid import UUID
 

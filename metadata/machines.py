@@ -5,8 +5,6 @@ broker is a machine by itself. A replica may move between two brokers of a machi
 both brokers, but never has both in its target or in its ISR (`replica_moves.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from metadata.image import BrokerImage

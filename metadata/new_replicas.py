@@ -4,8 +4,6 @@ Automatic placement leaves the other brokers out, and manual assignments may not
 replicas stay where they are.
 """
 
-from __future__ import annotations
-
 from metadata.image import BrokerImage, MetadataImage
 
 

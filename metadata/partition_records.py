@@ -4,8 +4,6 @@ Creating a large topic or losing a broker affects thousands of partitions, most 
 partition would repeat the same data on every node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from uuid import UUID

@@ -7,8 +7,6 @@
 The transport copies the pieces without decoding them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from types import NoneType

@@ -1,7 +1,5 @@
 """Finds the replicas and voters that are not in sync, and therefore make a node's restart unsafe."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final

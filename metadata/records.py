@@ -4,8 +4,6 @@ Names, fields and type numbers follow Kafka's metadata records (`metadata/src/ma
 there), fields in snake_case. An optional field of a change record means "unchanged" when it is None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, IntEnum
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Applies records to an image. The cost of a batch follows its records, and not the image."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import repeat
 from typing import Final, assert_never

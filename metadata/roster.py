@@ -1,7 +1,5 @@
 """The controllers of a quorum, as the active controller sees them at one moment."""
 
-from __future__ import annotations
-
 from typing import Final
 from uuid import UUID
 

@@ -6,8 +6,6 @@ the format: it must not change. NamedTuples and tuples become arrays, UUIDs 16 b
 Decoding is driven by the declared types alone: nothing in the bytes can name a class.
 """
 
-from __future__ import annotations
-
 import types
 from collections.abc import Callable, Mapping
 from enum import Enum

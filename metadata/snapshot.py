@@ -4,8 +4,6 @@ A snapshot holds an offset and the fewest records that rebuild the image, in CBO
 n, "records": [[type, version, {field: value}], ...]}`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from struct import Struct

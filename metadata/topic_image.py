@@ -1,7 +1,5 @@
 """One topic of the metadata image, and its partitions. Other code imports them from `metadata.image`."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import Final
 from uuid import UUID

@@ -3,8 +3,6 @@
 The index follows from the topics alone, and is not stored. `TopicsImage.changed` keeps it current.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto

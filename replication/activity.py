@@ -1,7 +1,5 @@
 """Tracks the partitions that need periodic checks. Of thousands of partitions, most are idle."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final
 

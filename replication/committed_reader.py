@@ -29,8 +29,6 @@ Retention goes on meanwhile. A reader that must not lose its records places a `R
 Fetches of consumers and followers do not look into records. `LocalReplica` gives them slices of files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple

@@ -17,8 +17,6 @@ Each fetch states the follower's health. Such a replica still takes new records,
   ISR without it, and the hand-over ends the batch.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import KafkaError
 from logstore.log import Log
 from replication.fetches.fetch_messages import ReplicaHealth

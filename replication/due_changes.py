@@ -7,8 +7,6 @@ change, but no request reaches a follower, and its leader's writes wait until it
 A later image replaces a partition's pending change.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The follower and offline roles of a replica, and the truncation point of a diverged log."""
 
-from __future__ import annotations
-
 import msgspec
 
 from logstore.log import EpochEnd, Log

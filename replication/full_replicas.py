@@ -11,8 +11,6 @@ Followers name their full replicas in each fetch. A partition *can spare* its fu
 A full replica that lacks nothing may join the ISR, so a restart costs an idle partition no replica.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -26,8 +26,6 @@ They close copied transactions that have no records left, and after a promotion 
 source's producers (see `replication.mirrors.holds`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

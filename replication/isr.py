@@ -5,8 +5,6 @@ The controller may commit a proposal, and elect any of its members, before the r
 `PartitionState.maximalIsr`).
 """
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,7 +1,5 @@
 """The leader's state of one partition: follower progress, the ISR, and the next high watermark."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 

@@ -4,8 +4,6 @@ The reports are repeated in rounds until a leader is elected, because the contro
 A fenced broker reports nothing, because its logs do not compete.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import NamedTuple
 from uuid import UUID

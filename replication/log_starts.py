@@ -4,8 +4,6 @@ Fetch replies carry the leader's log start, and fetch requests carry the followe
 the low watermark: no live replica has a record below it.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.leader import LeaderRole
 from replication.mirrors.rules import read_only_error

@@ -11,8 +11,6 @@ for "a" at offset 9, compacts, and purges the tombstone. If the follower went on
 - A follower takes over the leader's purge offset with the records, because the follower may lead later.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """The replicas' one port to their shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

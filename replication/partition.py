@@ -7,8 +7,6 @@ Synchronous and without a clock: events carry `now` (monotonic seconds). Effects
 `PendingWork` (work for the shell) and through the waiters, `DelayedProduce` and `Watcher`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple

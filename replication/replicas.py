@@ -5,8 +5,6 @@ request for a partition with a pending change applies that change first. A parti
 counts as absent.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
 from itertools import islice

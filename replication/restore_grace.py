@@ -6,8 +6,6 @@ period, retention would delete all of its records before anybody could read them
 Only expiry by age waits. The wait is at most `retention.ms`, so a topic under steady load at most doubles.
 """
 
-from __future__ import annotations
-
 from logstore.config import LogConfig
 from metadata.image import MetadataImage
 from replication.partition import LocalReplica

@@ -13,8 +13,6 @@ The same steps remove an unverified last batch whose offset or epoch is corrupt.
 A fetch acknowledges the follower's log, so the partition is fetched only after the comparison has ended.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, NamedTuple
 

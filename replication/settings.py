@@ -1,7 +1,5 @@
 """The configuration of a replica."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -4,8 +4,6 @@ Source: `UnifiedLog.maybeFlush…` and `LogManager.flushDirtyLogs`. Kafka checks
 `log.flush.scheduler.interval.ms` is set; this broker checks several times a second.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from logstore.log import Log

@@ -1,7 +1,5 @@
 """Places the holds that follow from a topic's settings (see `replication.holds`)."""
 
-from __future__ import annotations
-
 from replication.mirrors.holds import MIRROR, PROMOTED_MIRROR
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings

@@ -1,7 +1,5 @@
 """Requests that wait on a partition: produce requests for the high watermark, fetches for records."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Protocol
 

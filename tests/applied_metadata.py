@@ -4,8 +4,6 @@ A node answers a request for a change after the active controller has applied th
 metadata offset of any node therefore covers every change that was answered so far.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

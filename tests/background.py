@@ -1,7 +1,5 @@
 """Work that runs beside a test, and ends with it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Coroutine

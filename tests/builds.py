@@ -1,7 +1,5 @@
 """Tests that cannot run on the compiled build."""
 
-from __future__ import annotations
-
 from types import ModuleType
 
 import pytest

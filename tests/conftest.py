@@ -1,7 +1,5 @@
 """Shared test setup: Hypothesis profiles, fixed seeds, a clean environment, and cheap garbage collection."""
 
-from __future__ import annotations
-
 import gc
 import os
 import random

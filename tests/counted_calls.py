@@ -1,7 +1,5 @@
 """Measures work in function calls instead of time."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from types import FrameType

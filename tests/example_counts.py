@@ -1,7 +1,5 @@
 """Scales the effort of a test by the Hypothesis profile."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import settings

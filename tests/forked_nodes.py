@@ -4,8 +4,6 @@ A forked node does not sync its files, and is not a child of the test's process.
 start of the program, syncs, memory, limits or the environment uses a plain `LocalCluster`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Loads the record kernels from their source, beside the compiled kernels of the same process."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import sysconfig

@@ -1,7 +1,5 @@
 """Log appends that include the preparation steps that a broker spreads over time."""
 
-from __future__ import annotations
-
 from kafkawire.aliases import Buffer
 from logstore.log import Log, LogAppendInfo, Origin
 from logstore.preparation import LongPreparation

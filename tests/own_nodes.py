@@ -1,7 +1,5 @@
 """Nodes inside the test's own event loop, with a clock and a disk that the test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

@@ -1,7 +1,5 @@
 """Linux's process descriptors. conda-forge builds Python for older kernels, and so without these calls."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 

@@ -5,8 +5,6 @@ test has killed, and whose peers still dial it. These ports lie below the system
 processes take them in turn.
 """
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import tempfile

@@ -1,7 +1,5 @@
 """Simulated disks for tests that cut the power."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A broker's Produce handler, on partitions and with a clock that the test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

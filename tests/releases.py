@@ -1,7 +1,5 @@
 """The releases and stored formats of `releases.toml`."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 from typing import NamedTuple

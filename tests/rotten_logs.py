@@ -1,7 +1,5 @@
 """Replicas of one log with bit rot, and the broker's repair procedure."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Lets a test play the runner of a log's queued changes."""
 
-from __future__ import annotations
-
 from logstore.changes import run_job
 from logstore.content import NEVER_LARGE
 from logstore.disk.storage import StorageError

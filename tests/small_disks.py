@@ -4,8 +4,6 @@ Each is a tmpfs in the mount namespace of a holder process. Everybody else reach
 `/proc/PID/root`, so neither the test nor a node enters that namespace, and no mount outlives the holder.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

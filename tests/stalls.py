@@ -1,7 +1,5 @@
 """Makes a real event loop believe that it was stalled, without waiting."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

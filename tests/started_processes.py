@@ -1,7 +1,5 @@
 """Notes the processes that a test starts, for the check of the `cluster` marker."""
 
-from __future__ import annotations
-
 import multiprocessing.process
 import os
 import subprocess

@@ -7,8 +7,6 @@ to `make test`. To keep that target short, `make test-rest` takes over the modul
 A module that cannot hold a test of the target is not imported. So a target needs only its own libraries.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Collection, Generator

@@ -5,8 +5,6 @@ result. An exception of the types in `despite` counts as "not yet". A failed wai
 condition and the last result, so prefer `until(state, lambda seen: seen == "Stable")` to a bare boolean.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

@@ -3,8 +3,6 @@
 The script needs Linux.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -3,8 +3,6 @@
 The jobs use no library but those of the extras, and leave their files in the working directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -3,8 +3,6 @@
 The examples need free ports from 9092 on. The script imports only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Run time of `kraft --help` and `kraft topics list`, beside an empty interpreter."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -4,8 +4,6 @@ Both read the same six partitions from the page cache, and must print the same r
 start of the programs. A string can be searched in the bytes; a comparison of numbers parses every record.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

@@ -4,8 +4,6 @@ Orders, payments and page views flow. `billing` and `shipping` keep up, `fraud-c
 `warehouse-export` has stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

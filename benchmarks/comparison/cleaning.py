@@ -4,8 +4,6 @@ The log is filled with prebuilt batches, which is not measured. The last record 
 first record disappears only with the cleaner's last pass.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

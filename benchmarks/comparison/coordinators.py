@@ -1,7 +1,5 @@
 """Loads for the coordinators, in which confluent-kafka waits for each operation before it begins the next."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Loads in which confluent-kafka writes or reads one partition as fast as it can."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -3,8 +3,6 @@
 librdkafka puts only one partition into a request, so this load sends prebuilt requests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import selectors
 import time

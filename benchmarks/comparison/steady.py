@@ -1,7 +1,5 @@
 """Loads of single records at a fixed rate, with which a product may fail to keep up."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Gives two products the same load in turns, and judges both by the same rules."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence

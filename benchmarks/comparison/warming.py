@@ -5,8 +5,6 @@ neighbouring samples would end too early. So the last third of the whole warm-up
 before it: the longer the cost has been falling, the longer it must then stay level.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 

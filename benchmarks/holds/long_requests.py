@@ -1,7 +1,5 @@
 """Builds requests with one very long array from the declarations of the protocol."""
 
-from __future__ import annotations
-
 from typing import Any
 from uuid import UUID
 

@@ -4,8 +4,6 @@ Passes are measured in CPU time of the loop's thread, so other processes do not 
 does. Each long pass is a line in the node's output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import runpy

@@ -5,8 +5,6 @@ python -m benchmarks.libraries LIBRARY WORK:TOPIC[,WORK:TOPIC…] SERVERS RECORD
 With KEYED=1, each record has a key of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

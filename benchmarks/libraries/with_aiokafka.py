@@ -1,7 +1,5 @@
 """The `Library` of aiokafka."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer

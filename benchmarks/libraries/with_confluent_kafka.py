@@ -1,7 +1,5 @@
 """The `Library` of confluent-kafka."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing
 

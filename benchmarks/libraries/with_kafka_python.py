@@ -1,7 +1,5 @@
 """The `Library` of kafka-python."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import closing
 

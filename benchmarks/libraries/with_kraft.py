@@ -1,7 +1,5 @@
 """The `Library` of this project's SDK."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 
 import kraft

@@ -1,7 +1,5 @@
 """The interface of a library's module, and its stopwatch."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple, Protocol

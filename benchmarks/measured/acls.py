@@ -6,8 +6,6 @@ median over its turns. Two processes differ by their memory layout alone, so the
 several pairs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

@@ -4,8 +4,6 @@ The topic has 150,000 orders as JSON of varying size, with keys, in three partit
 topic from one broker, and must give equal tables. The ways alternate, and each way's best round counts.
 """
 
-from __future__ import annotations
-
 import gc
 import time
 from collections.abc import Awaitable, Callable, Sequence

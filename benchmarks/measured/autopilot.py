@@ -4,8 +4,6 @@ One node is founded with `--init` and gets small topics. Two nodes join. The thr
 topics, and a fourth node joins. A paced producer (`acks=all`, linger 0) runs before and during the moves.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ Two clusters of three nodes take the same loads in turns. One of them has a buck
 the cores. benchmarks/README.md describes the loads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ One node of each product runs, and then three. benchmarks/README.md describes th
 Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

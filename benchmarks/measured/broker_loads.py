@@ -3,8 +3,6 @@
 benchmarks/README.md describes the loads. Apache Kafka needs Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Sequence

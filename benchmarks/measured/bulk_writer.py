@@ -3,8 +3,6 @@
 One node of kraft-node runs, and then one of Apache Kafka, which needs Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

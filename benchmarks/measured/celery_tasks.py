@@ -8,8 +8,6 @@ Results take `rpc://` on kraft-node, and Redis's own backend on Redis. At the en
 queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -10,8 +10,6 @@ Three comparisons show the SDK's weaker sides: sending one by one, reading one b
 confluent-kafka's latency with a flush after each record.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

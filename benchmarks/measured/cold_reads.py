@@ -3,8 +3,6 @@
 benchmarks/README.md describes the loads. Apache Kafka needs Java 25 and Maven; the slow disk needs FUSE.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

@@ -3,8 +3,6 @@
 The builds take short turns, so that a change in the machine's speed affects both alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

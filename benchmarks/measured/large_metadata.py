@@ -5,8 +5,6 @@ and applies each commit, and finds its own share of the delta. The garbage colle
 its long-lived objects.
 """
 
-from __future__ import annotations
-
 import gc
 import random
 import statistics

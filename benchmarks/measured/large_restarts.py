@@ -4,8 +4,6 @@ Three nodes with both roles. Every partition gets a record before each stop, so 
 start has ended when every partition has acknowledged a record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from benchmarks.bench import Bench

@@ -1,7 +1,5 @@
 """Latency of ten tailing readers over that of one reader, on a node with time to spare."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

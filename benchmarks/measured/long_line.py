@@ -5,8 +5,6 @@ partitions with three replicas, and a producer next to that node writes values o
 plain connection sends as many bytes through the same proxy, and waits for one byte in reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

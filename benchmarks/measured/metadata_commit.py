@@ -6,8 +6,6 @@ overlapping syncs. A call that commits nothing measures the round trip; a bare w
 one sync. Creating a single-partition topic (two records, more controller work) is shown for information.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -4,8 +4,6 @@ Each copier has topics of its own, and stands still while its backlog is produce
 destination, and of MirrorMaker in its turns. The first rounds warm the JVMs up, and do not count.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 benchmarks/README.md describes the trials. Each has new nodes. Apache Kafka needs Java 25 and Maven.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

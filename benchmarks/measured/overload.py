@@ -4,8 +4,6 @@ Each producer has a connection to each node, and keeps five requests in flight t
 when it has a backlog. A request has one record of 100 bytes for each of the node's 16 partitions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -5,8 +5,6 @@ a running broker measures it. A producer may wait longer for its in-flight reque
 librdkafka abandons them after socket.timeout.ms: a minute by default, 1 s here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

@@ -4,8 +4,6 @@ The generator shares the cores with the brokers, so it does almost nothing: it w
 a time, and wakes when all their responses have arrived. Both nodes get two connections and two partitions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -5,8 +5,6 @@ confluent-kafka's ShareConsumer on both. Apache Kafka needs Java 25 and Maven; w
 left out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

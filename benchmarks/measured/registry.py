@@ -3,8 +3,6 @@
 The versions are appended to the log of a killed broker, which is faster than registering them.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import statistics

@@ -4,8 +4,6 @@ The bucket and the node share one disk, which needs 25 GB of free space. The buc
 before the restore.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -5,8 +5,6 @@ bottleneck. In the same run, a bare server (frame, checksum, write, fixed respon
 same requests. Its cost is the lower bound for Python.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -3,8 +3,6 @@
 `benchmarks.suites` describes the tests. Each run has a new cluster. Needs Java 25, Maven, Go and Node.js.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

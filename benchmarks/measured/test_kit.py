@@ -4,8 +4,6 @@ Each test creates a topic, and commits an offset of a new group. The cost of a f
 reset, which deletes the topic and the group. The creation of the topic has its own figure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -4,8 +4,6 @@ The store's own rate is that of a loop which gets the same segments with the bro
 and drops the bytes unchecked. The loop has a process of its own, as has the consumer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -5,8 +5,6 @@ from `begin_transaction` until `commit_transaction` returns. Each transaction be
 transaction's markers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

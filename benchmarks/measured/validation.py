@@ -3,8 +3,6 @@
 One broker gets the same batches in turns for a topic with validation, and for a topic without.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -1,7 +1,5 @@
 """A minimal blocking connection for the Kafka protocol."""
 
-from __future__ import annotations
-
 import socket
 from types import TracebackType
 from typing import Any, Self

@@ -7,8 +7,6 @@ disk waits. Time in C code is charged to the calling Python line. Time in the ev
 to the next Python line that it calls.
 """
 
-from __future__ import annotations
-
 import collections
 import os
 import signal

@@ -1,7 +1,5 @@
 """The tests of a suite in Python."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The suite with aiokafka."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

@@ -1,7 +1,5 @@
 """The suite with confluent-kafka, which is librdkafka."""
 
-from __future__ import annotations
-
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic

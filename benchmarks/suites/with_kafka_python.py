@@ -1,7 +1,5 @@
 """The suite with kafka-python."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import islice

@@ -1,7 +1,5 @@
 """Gives an application virtual clocks, seeded randomness and recorded output, without changes to its code."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import logging

@@ -4,8 +4,6 @@ Some faults come at random times. Others follow a write within one round trip, b
 application lie between two writes. No fault loses data that a broker has written.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any

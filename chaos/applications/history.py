@@ -1,7 +1,5 @@
 """One history of a simulated test: a cluster starts, then the test runs as a process that is never killed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """The simulated processes of an application: its event loops, its connections and its services."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

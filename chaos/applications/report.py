@@ -1,7 +1,5 @@
 """The report of a failed history: the error, the faults, and the application's output."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections import deque

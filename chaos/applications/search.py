@@ -4,8 +4,6 @@ Each history has a process of its own. Global variables of the application there
 seed behaves the same alone and after other seeds.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import logging

@@ -1,7 +1,5 @@
 """Watches an application's requests, to aim faults at writes and to detect when the application is idle."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from chaos.cluster.machines.loops import Simulator

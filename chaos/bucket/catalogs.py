@@ -1,7 +1,5 @@
 """Judges each catalog when it is stored, since a restore may choose a catalog that is never committed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ cluster.machines[1].crash(power_lost=True)
 cluster.world.until("no restore point comes", lambda: cluster.image.bucket.restore_point)
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial

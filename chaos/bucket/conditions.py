@@ -1,7 +1,5 @@
 """The topics, workloads, limits and faults of a history, drawn from the seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """A store that answers chosen requests wrongly, for a sweep over all requests of a backup."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from enum import Enum
 from functools import partial

@@ -1,7 +1,5 @@
 """Adds the faults of the store, unclean elections, and the loss of all machines."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 The rule searches the bytes of all objects, so it trusts neither the catalogs nor the brokers' readers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from chaos.bucket.judged_cluster import JudgedCluster

@@ -5,8 +5,6 @@ point, with the bytes that the brokers have sent. Only a loss that the cluster c
 verification has reported the loss, and the brokers have had no time for a check of their own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import msgspec

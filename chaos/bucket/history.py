@@ -11,8 +11,6 @@
 The last cluster is then healed and judged.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """A cluster with faults, whose commits, catalogs and disks are judged while it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Records each batch that a cluster commits, with its instant, before anything can remove the batch."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The known bugs of tiered storage and of backups, as this code could have them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence

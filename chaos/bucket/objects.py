@@ -1,7 +1,5 @@
 """Reads remote logs as docs/bucket/format.md describes them, without the brokers' readers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 

@@ -1,7 +1,5 @@
 """The operator's requests. Each coroutine raises FAILURES."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Clients that send their own fetches and searches by time, and compare each response with the ledgers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from chaos.bucket.conditions import SCRATCH

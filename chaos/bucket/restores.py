@@ -6,8 +6,6 @@ healthy store, all committed records are uploaded before a topic is deleted, and
 Partitions that may have had an unclean election do not count, since a later catalog may have fewer records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from functools import partial

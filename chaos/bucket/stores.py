@@ -3,8 +3,6 @@
 A request takes effect on the store's side, so a put also lands after its sender has died or given up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Trials of a healed cluster whose store is slow or away."""
 
-from __future__ import annotations
-
 from chaos.bucket.conditions import EVENTS, LAST_ROUND
 from chaos.bucket.judged_cluster import JudgedCluster
 from chaos.bucket.readers import Auditor

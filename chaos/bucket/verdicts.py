@@ -1,7 +1,5 @@
 """The checks of a healed cluster. Each yields the things that are wrong, or not right yet."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

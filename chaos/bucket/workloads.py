@@ -1,7 +1,5 @@
 """The applications that write. `readers` has those that check what they read."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from chaos.bucket.conditions import ACCOUNTS, EVENTS, FLEETING, SCRATCH, TASKS

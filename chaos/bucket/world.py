@@ -1,7 +1,5 @@
 """The time, the network, the object store and the clients that the clusters of a history share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import count

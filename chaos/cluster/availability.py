@@ -10,8 +10,6 @@ A leader that loses only its clients is healthy to every node, so its partitions
 partitions that the automatic preferred election may give to that broker during the trial.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import NamedTuple

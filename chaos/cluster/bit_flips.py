@@ -1,7 +1,5 @@
 """Flips bits in every kind of file of a stopped node. `Faults` flips the bits of a broker's batches."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

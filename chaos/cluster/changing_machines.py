@@ -1,7 +1,5 @@
 """Machines that are added, drained and lost for good, in a cluster with the autopilot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any

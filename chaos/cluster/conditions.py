@@ -1,7 +1,5 @@
 """Cluster shape and fault rates of a history, all drawn from the seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Brokers with two log directories: a directory fails, and returns or is replaced; replicas move."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from functools import partial

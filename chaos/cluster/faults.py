@@ -1,7 +1,5 @@
 """Injects and heals the faults of a history."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -8,8 +8,6 @@
   the request that was meant to undo it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 
 from chaos.cluster.checks.invariants import ReplicationInvariants

@@ -4,8 +4,6 @@ The fault `full-disk` of `faults` hits disks of unknown size, which have neither
 broker must stay up. Any other process may stop only once its ballast is nearly gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Fewer than min.insync.replicas brokers may lose power at a time. No other broker
 recovered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Mutants that each disable one cluster-wide rule. The simulation must detect them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator, Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Faults that need an operator: replicas that stay away or are drained and then lead, and throttles."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

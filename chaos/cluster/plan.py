@@ -1,7 +1,5 @@
 """Identifies a history: a seed, minus the parts that shrinking removed."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 

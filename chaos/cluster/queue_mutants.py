@@ -1,7 +1,5 @@
 """Mutants that each disable one rule of share groups. The simulation must detect them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Scenarios of the cluster layer. Each provokes some planted bugs within a few histories."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.cluster.machines.disconnects import Disconnect

@@ -1,7 +1,5 @@
 """Makes a failing history smaller: leaves out faults and clients for as long as it fails the same way."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

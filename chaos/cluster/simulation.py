@@ -8,8 +8,6 @@ Controllers, brokers and clients run the production code.
 4. All records are read back and the history is judged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An operator who makes the quorum dynamic, adds and removes voters, and replaces their disks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

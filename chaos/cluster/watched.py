@@ -1,7 +1,5 @@
 """The base of the clusters that share a simulation with other clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from chaos.cluster.checks.committed_metadata import CommittedMetadata

@@ -1,7 +1,5 @@
 """Draws the cluster, the clients and the faults of a history with damage."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.cluster.plan import Plan

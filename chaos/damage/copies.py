@@ -4,8 +4,6 @@ A copy is harmed from the fault on. It is intact again when its files are whole,
 and it is in sync. The copies of one partition are harmed on one machine at most.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 

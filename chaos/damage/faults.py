@@ -1,7 +1,5 @@
 """The faults that harm the copies of one machine. `HarmedCopies` keeps a majority intact."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from functools import partial

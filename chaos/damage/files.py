@@ -1,7 +1,5 @@
 """Removes, shortens or flips one file, and tells from the bytes alone whether a log is whole."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Sequence

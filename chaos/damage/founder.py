@@ -1,7 +1,5 @@
 """Returns the first controller to an image from the time when it was the only voter."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -9,8 +9,6 @@ A history runs as in `chaos.cluster.simulation`. After the faults, the damaged f
 4. In a history with full disks, the disks are full during the final read, which also drains the queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import replace

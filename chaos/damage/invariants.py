@@ -1,7 +1,5 @@
 """The replication invariants for a cluster with harmed copies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Mutants that each disable one rule for damaged copies. The simulation must detect them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from chaos.damage import scenarios

@@ -1,7 +1,5 @@
 """A small simulated cluster that a script drives: one partition, no random faults, and no lasting clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

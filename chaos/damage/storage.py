@@ -1,7 +1,5 @@
 """A disk whose files can be shortened from outside, and of which images can be taken."""
 
-from __future__ import annotations
-
 import contextlib
 from copy import deepcopy
 from typing import Any, NamedTuple

@@ -10,8 +10,6 @@ batches, with their leader epochs.
 A trial uses up its cluster. The caller prepares the cluster once, and forks a process for each trial.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 from itertools import combinations, permutations, product

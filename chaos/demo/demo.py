@@ -5,8 +5,6 @@ replicas, at least two in sync. When half is acknowledged, the leader of partiti
 active controller does. Both are restarted. Finally all records are read back and compared.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """Faults on real processes: SIGKILL, SIGSTOP, restart and resume."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Displays a run: a live view on a terminal, plain lines elsewhere, and a final report."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The demo's input: lines of real text."""
 
-from __future__ import annotations
-
 import sysconfig
 from collections.abc import Iterator
 from dataclasses import dataclass

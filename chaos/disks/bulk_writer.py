@@ -1,7 +1,5 @@
 """A producer that is faster than a slow simulated disk."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -10,8 +10,6 @@ The judge's rules for the trial:
 The seed selects the trial, unless the scenario names it in `harms`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants that each let a slow or hanging disk do harm. The simulation must detect them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.disks.history import SLOW, SYNCS, WRITE_BACKS

@@ -1,7 +1,5 @@
 """A simulated disk behind a small page cache."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Converts a run to a `chaos.report.report.RunRecord`."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The command `run` of `python -m chaos`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, NamedTuple
 

@@ -1,7 +1,5 @@
 """An ext4 file system in a file. While it is frozen, each write waits and each read goes on. Needs root."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Handles SIGINT (Ctrl-C) and SIGTERM during a trial."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The options of `python -m chaos run`, fully validated before anything starts."""
 
-from __future__ import annotations
-
 import importlib.util
 import math
 import re

@@ -1,7 +1,5 @@
 """Displays a run in progress: a live view on a terminal, plain lines elsewhere."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks that the replicas of a stopped cluster are byte-identical."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 

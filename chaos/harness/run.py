@@ -1,7 +1,5 @@
 """A run: a cluster of real processes, clients at work, and faults; in the end everything is read back."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

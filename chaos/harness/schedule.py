@@ -1,7 +1,5 @@
 """Runs nemeses one at a time, in an order drawn from the seed. The cluster must recover after each."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

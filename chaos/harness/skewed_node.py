@@ -5,8 +5,6 @@ The product has no such option. This wrapper adds an offset to `time.time` and `
 as when a machine's clock is set.
 """
 
-from __future__ import annotations
-
 import runpy
 import struct
 import sys

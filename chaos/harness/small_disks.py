@@ -1,7 +1,5 @@
 """A file system in memory for each node, which can be made full."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from collections.abc import Iterator, Sequence

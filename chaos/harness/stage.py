@@ -1,7 +1,5 @@
 """The targets of nemeses: nodes, their links and their current roles."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field

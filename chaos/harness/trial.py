@@ -1,7 +1,5 @@
 """A trial from options to exit status: the run, the verdict and the saved files."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

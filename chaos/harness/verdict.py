@@ -1,7 +1,5 @@
 """The human-readable summary of a run."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Tracks leaders, ISRs and elections from outside the cluster during faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -6,8 +6,6 @@ Kafka permits is also allowed: foreign records interleaved with a transaction's 
 rewind or skip after a rebalance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, get_args
 

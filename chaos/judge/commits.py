@@ -4,8 +4,6 @@ A group's offset for a partition is a register. Overlapping commits and fetches 
 order. An unanswered commit may take effect at any time after its request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import inf
 

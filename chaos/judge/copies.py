@@ -1,7 +1,5 @@
 """Consume, transform, produce: every record is copied once, in the transaction that commits past it."""
 
-from __future__ import annotations
-
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.ledger import NOWHERE, READ_AS_COMMITTED, REFUSED, JudgedPartitions, Ledger
 from chaos.judge.promises import Promises

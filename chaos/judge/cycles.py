@@ -1,7 +1,5 @@
 """Cycles in a directed graph: Tarjan's strongly connected components, without recursion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 DONE = -1

@@ -7,8 +7,6 @@ Three facts limit that knowledge:
 - A broker confirms any acknowledgement below the start offset, also from a member without the lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import combinations

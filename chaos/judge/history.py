@@ -9,8 +9,6 @@ Every record has a unique number. Its value carries the number, so a reader can 
 recreated topic counts as a new topic with its own name.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 from zlib import crc32

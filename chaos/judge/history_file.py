@@ -4,8 +4,6 @@ The file is written during the run, so even a crashed run can be judged. A trunc
 error. Trailing fields with defaults may be omitted.
 """
 
-from __future__ import annotations
-
 import json
 import types
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Judges what a `read_committed` reader finds in a compacted topic, given the writer's transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from chaos.judge.history import Outcome

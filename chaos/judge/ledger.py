@@ -4,8 +4,6 @@ Numeric columns let two million records fit in memory. They are indexed by *slot
 order. Each partition maps offsets to slots; acknowledgements and reads update that map alike.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Iterator, Sequence
 from typing import cast

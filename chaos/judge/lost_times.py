@@ -1,7 +1,5 @@
 """Takes back the promises that a cluster gave between its last backup and the loss of all its disks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from chaos.judge.history import Committed, Ended, Event, OffsetFetched, Outcome, Polled, Sent, Settled

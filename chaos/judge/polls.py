@@ -4,8 +4,6 @@ Transaction markers, aborted records and compaction leave legitimate offset gaps
 therefore stored as a *gap* and judged at the end, against the reads of other consumers.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable

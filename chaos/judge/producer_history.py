@@ -4,8 +4,6 @@ The producer's batches are acknowledged in send order per partition, so callers 
 numbers.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import repeat

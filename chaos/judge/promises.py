@@ -1,7 +1,5 @@
 """Checks the guarantees for each record, in one pass over the complete history."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 from chaos.judge.findings import Anomaly, Findings

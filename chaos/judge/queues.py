@@ -3,8 +3,6 @@
 Deliveries and dead letters also count as reads in the ledger, which finds altered and aborted records.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterator

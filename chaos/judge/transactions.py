@@ -1,7 +1,5 @@
 """Tracks the known outcomes of transactions and their read dependencies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 

@@ -4,8 +4,6 @@ The SDK's workers run a queue. Each history has one loss of `LOSSES` between two
 of the network and the workers. The seed selects the loss, unless the scenario names it in `harms`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Mutants that each let a queue skip tasks after a loss. The simulation must detect them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

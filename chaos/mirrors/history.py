@@ -8,8 +8,6 @@
 The applications then run on the promoted side. After the last two stories, the old side may mirror the new.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import chain

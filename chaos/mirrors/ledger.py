@@ -1,7 +1,5 @@
 """Records everything that one cluster commits, before compaction or DeleteRecords can remove it."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field

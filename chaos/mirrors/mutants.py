@@ -1,7 +1,5 @@
 """Mutants of mirrors. Most are bugs that other products had, and name their report."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The operators' requests at a source and at its copy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

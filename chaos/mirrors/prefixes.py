@@ -3,8 +3,6 @@
 The methods of `LocalReplica` are wrapped during a history, as in `chaos.cluster.checks.watching`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial

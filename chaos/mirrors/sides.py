@@ -1,7 +1,5 @@
 """One of the two clusters, with its machines and faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

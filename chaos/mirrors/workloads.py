@@ -1,7 +1,5 @@
 """The applications on either side of a mirror."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress

@@ -7,8 +7,6 @@ Once a callback has used its free calls, its node's clock advances with each fur
 the clock then ends its turn, as it does on a real machine. Work that does not goes on blocking the loop.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

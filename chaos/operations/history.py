@@ -3,8 +3,6 @@
 Every acknowledged record must survive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from chaos.cluster.checks.committed_metadata import CommittedMetadata

@@ -1,7 +1,5 @@
 """Mutants that each disable one rule that protects records during operator actions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Workers that run the SDK's share member, and the end of a queue's history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

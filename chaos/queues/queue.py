@@ -1,7 +1,5 @@
 """The settings of a queue under test, its creation, and the form of its tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Records the requests and responses of share sessions as events, whichever code sends the requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator

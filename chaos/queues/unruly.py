@@ -4,8 +4,6 @@ The worker sends its own requests, in both acquire modes, and has one partition 
 sends no heartbeats, because a leader does not check assignments.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -3,8 +3,6 @@
 Neither ever leaves a set of voters without a majority of intact disks, since only a recovery would help then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Counts the situations in which implementations of Raft go wrong, so that a test can demand them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

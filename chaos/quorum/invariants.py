@@ -1,7 +1,5 @@
 """Quorum invariants, checked after every event."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Recovers a quorum from one survivor, while the other nodes continue unseen and later return."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

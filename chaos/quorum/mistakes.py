@@ -1,7 +1,5 @@
 """An operator's mistakes with the controllers' files and disks. None may change a committed record."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import replace

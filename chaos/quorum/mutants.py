@@ -3,8 +3,6 @@
 Numbers refer to the sections of `guard`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

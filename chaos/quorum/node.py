@@ -1,7 +1,5 @@
 """A simulated controller: a quorum driver with a simulated network and disk and a monitored state machine."""
 
-from __future__ import annotations
-
 import random
 import zlib
 from collections.abc import Callable, Mapping

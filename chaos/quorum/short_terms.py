@@ -4,8 +4,6 @@ Faults at random times rarely do that twice in a row, which the hard cases of Ra
 No process ends meanwhile, so each remembers its earlier leaderships.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 

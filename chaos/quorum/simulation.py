@@ -10,8 +10,6 @@ In other histories the quorum becomes dynamic. Its voters then change, move, and
 replacement during the faults. Some of these histories end with a recovery from one survivor.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

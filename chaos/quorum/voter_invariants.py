@@ -1,7 +1,5 @@
 """Invariants of votes and of changing voters. They know each log by its directory id, also after its loss."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The registry's clients, which send REST requests over the Kafka port."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

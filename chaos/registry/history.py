@@ -1,7 +1,5 @@
 """Draws a small cluster whose registry often moves. The history runs as in `chaos.cluster.simulation`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

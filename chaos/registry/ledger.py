@@ -3,8 +3,6 @@
 Each schema has a subject of its own, and passes through the stages in their order.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 

@@ -1,7 +1,5 @@
 """Mutants that each break a promise of the registry. The simulation must detect them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.simulation.planting import Mutant

@@ -1,7 +1,5 @@
 """Draws a small cluster with frequent faults. The history runs as in `chaos.cluster.simulation`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Mutants that each disable one replication rule. The simulation must detect them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The SVG takes its colours from the page's style, so it works in light and dark t
 includes the verdict and totals.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """The report page: one self-contained HTML file with light and dark themes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from html import escape
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The panels of a run's chart, stacked on one time axis."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean

@@ -4,8 +4,6 @@ All types are plain values. The caller fills in a `RunRecord`, even for an inter
 since the start of the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

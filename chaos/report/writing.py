@@ -1,7 +1,5 @@
 """Writes the report of a run into a directory: a page and a picture."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 

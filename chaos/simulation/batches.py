@@ -1,7 +1,5 @@
 """Finds record batches on a simulated disk, and alters batches as bit rot and older producers do."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Iterator

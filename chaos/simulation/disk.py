@@ -1,7 +1,5 @@
 """An in-memory disk with latency, which can lose power in the middle of a write."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable, Mapping

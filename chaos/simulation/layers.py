@@ -1,7 +1,5 @@
 """Lists the simulations, from the quorum alone to the whole cluster, and runs their seeds."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import multiprocessing

@@ -6,8 +6,6 @@ healed. After `dead_after` a disconnected link closes, as with a keep-alive. Onl
 link's state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """A page cache that has only what was loaded, and soon forgets that too."""
 
-from __future__ import annotations
-
 from chaos.simulation.virtual_time import Randomness
 from logstore.disk.page_cache import CachedFile, PageCache
 

@@ -5,8 +5,6 @@ thread and the simulation hand control to each other, and never run at the same 
 stays the same in every process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

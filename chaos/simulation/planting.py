@@ -1,7 +1,5 @@
 """Plants bugs by temporarily replacing a function, method or constant. The product has no hooks for this."""
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
 import re

@@ -1,7 +1,5 @@
 """Steers histories towards one kind of trouble, by fixing values that the seed would otherwise draw."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

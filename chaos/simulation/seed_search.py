@@ -1,7 +1,5 @@
 """Runs new seeds of several simulations for a given time, and gives each simulation an equal share of it."""
 
-from __future__ import annotations
-
 import multiprocessing
 import signal
 import time

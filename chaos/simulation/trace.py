@@ -1,7 +1,5 @@
 """A checksum of a history's events. Two runs of one seed must produce the same checksum."""
 
-from __future__ import annotations
-
 import zlib
 
 from chaos.simulation.virtual_time import Scheduler

@@ -6,8 +6,6 @@ prefix, whatever it keeps in other directories. A rename between two directories
 The names at the top stand for mount points, and are durable at once.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any

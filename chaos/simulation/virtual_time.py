@@ -1,7 +1,5 @@
 """Time that jumps from one event to the next."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass

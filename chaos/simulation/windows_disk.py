@@ -9,8 +9,6 @@
 Source: Microsoft's "Naming Files, Paths, and Namespaces", and the pages of MoveFileEx and DeleteFile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import re

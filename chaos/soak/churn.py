@@ -1,7 +1,5 @@
 """Makes short-lived things at a steady pace, and counts the outcomes. The only clock is the event loop's."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence

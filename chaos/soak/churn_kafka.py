@@ -1,7 +1,5 @@
 """The short-lived things of Kafka's protocol. They need no real socket, and no wall clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The short-lived things that need real sockets: TLS, logins, HTTP calls and the console."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

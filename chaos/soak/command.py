@@ -1,7 +1,5 @@
 """A soak from its options to the exit status: the run, the verdict and the saved files."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Judges the rounds of a soak: the last quarter against the second. The first quarter is the warm-up."""
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Iterator, Sequence

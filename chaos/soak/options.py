@@ -1,7 +1,5 @@
 """The options of `kraft chaos run --soak`, and the timetable that follows from the duration."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads what a node and its children use, from Linux's /proc and from the node's directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

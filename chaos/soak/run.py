@@ -1,7 +1,5 @@
 """Runs the rounds of a soak on a secure cluster of real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The lines that a soak prints, and its results as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import msgspec

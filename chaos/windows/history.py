@@ -1,7 +1,5 @@
 """A history of the layer `cluster` on disks with Windows' rules. A client also tries awkward names."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from chaos.cluster.checks.invariants import ViolationError

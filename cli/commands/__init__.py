@@ -1,7 +1,5 @@
 """The nouns of the command line. A noun's module is imported when the noun is used."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

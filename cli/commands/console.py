@@ -1,7 +1,5 @@
 """`kraft console`: serves the browser console for any Kafka cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from ipaddress import ip_network

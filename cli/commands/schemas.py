@@ -1,7 +1,5 @@
 """`kraft schemas`: the subjects of the cluster's schema registry, or of the registry with a given URL."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Reads the settings of other Kafka clients, and gives each setting one name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes contexts from settings, and from the files of rpk, kafkactl, kcat and Java clients."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Translates the contexts of kafkactl's config.yml."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Recognizes a protected cluster, however a command has reached the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final

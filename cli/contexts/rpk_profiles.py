@@ -1,7 +1,5 @@
 """Translates rpk's profiles: rpk.yaml, the output of `rpk profile print`, and redpanda.yaml."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

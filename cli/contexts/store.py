@@ -1,7 +1,5 @@
 """The file of contexts. Only its owner can read the file, and a change replaces the file atomically."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

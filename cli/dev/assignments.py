@@ -1,7 +1,5 @@
 """Reads `--set KEY=VALUE` for all nodes, and `--set BROKER:KEY=VALUE` for one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Gives single brokers of a plan the ids, listeners and other settings of `--set`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from itertools import count
 from typing import Final

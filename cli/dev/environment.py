@@ -1,7 +1,5 @@
 """The environment in which the command of `dev` finds its cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

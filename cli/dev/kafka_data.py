@@ -1,7 +1,5 @@
 """Fits the plan of `dev` to a `--data-dir` that is a log directory of Apache Kafka."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from cli.kafka_data import has_kafka_logs, with_kafkas_node_id

@@ -1,7 +1,5 @@
 """The command line of `dev`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

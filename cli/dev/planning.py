@@ -1,7 +1,5 @@
 """Turns the options of `dev` into a cluster that has not started yet."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A cluster of `dev` that is ready to start, and the resources that it begins with."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

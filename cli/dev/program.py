@@ -1,7 +1,5 @@
 """Checks the program of `dev`'s command, before the cluster starts."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

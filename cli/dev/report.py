@@ -1,7 +1,5 @@
 """The lines that `dev` prints about its cluster."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path

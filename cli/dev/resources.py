@@ -1,7 +1,5 @@
 """`dev --apply`: fits the cluster to the files of `kraft apply`, and applies them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Starts the cluster of `dev`, keeps it until a signal or the end of the command, and cleans up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The rule for commands that change something: their flags, and the question before they destroy."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Completes names from the cluster that the typed command line chooses. A failure completes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable

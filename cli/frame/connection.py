@@ -4,8 +4,6 @@ The cluster comes from the first of: flags, KRAFT_CONTEXT, KRAFT_BOOTSTRAP, the 
 A context's credentials go to another address only if the command names both the context and the address.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Sequence

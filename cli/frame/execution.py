@@ -1,7 +1,5 @@
 """Runs a command, and turns each outcome into an exit status and at most one line."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

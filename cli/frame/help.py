@@ -1,7 +1,5 @@
 """Writes `--help`. Typer's own help loads most of Rich, imports every noun, and folds the examples."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Mapping
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """One run of a command: its cluster, its output, and the changes that it has made."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Declares commands. A command is a coroutine function of an Invocation and of its own Typer parameters."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple, get_type_hints

@@ -1,7 +1,5 @@
 """Lets a pattern stand for the names of a parameter, and runs a command for each of several names."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The top of the command line, which builds only the command that is used."""
 
-from __future__ import annotations
-
 from collections import UserDict
 from collections.abc import Callable, Mapping
 from functools import partial

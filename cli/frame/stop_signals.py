@@ -1,7 +1,5 @@
 """Lets a service manager stop a command that runs until Ctrl-C."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

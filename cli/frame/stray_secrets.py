@@ -4,8 +4,6 @@ The value may also be empty on purpose, so the command runs. A failure then hide
 Masking the word would not suffice, because errors escape, split and shorten their arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Maps the commands and flags of Kafka's scripts and of rpk to their equivalents in `kraft`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final
 

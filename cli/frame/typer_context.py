@@ -1,7 +1,5 @@
 """The context of the command that runs. Typer passes it only to functions that declare a parameter for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Prints the lines that Testcontainers and scripts wait for in the log of Kafka's images."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

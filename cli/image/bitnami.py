@@ -4,8 +4,6 @@ Bitnami's image has the user `user` with a public password unless the variables 
 not create that user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path

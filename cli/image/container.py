@@ -1,7 +1,5 @@
 """Reads what a container says about its node, from its variables and its mounted files. Changes nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

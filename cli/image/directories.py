@@ -1,7 +1,5 @@
 """Examines the container's data directories, and applies the choice of `volumes` to a node's settings."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

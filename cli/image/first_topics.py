@@ -1,7 +1,5 @@
 """`KAFKA_CREATE_TOPICS`: the topics that a node creates when it is ready."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The controllers of `kafka-storage format --initial-controllers`, which the later start must know."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 A `KAFKA_…` variable that reads as a setting needs no entry here, since a node reports every unknown setting.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """A container's first process, which inherits every orphan, such as those of a killed health check."""
 
-from __future__ import annotations
-
 import os
 from typing import Final, NoReturn
 

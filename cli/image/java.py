@@ -1,7 +1,5 @@
 """Names what a file asks of Kafka's Java process, and a node does not do."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

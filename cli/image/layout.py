@@ -1,7 +1,5 @@
 """Creates the files of the image that callers of Kafka's images expect. The Containerfile runs `install`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

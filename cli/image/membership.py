@@ -1,7 +1,5 @@
 """Decides which cluster a container's node belongs to: its own, or the cluster that its settings name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """The container's mounts. Every program of the image reads them, so this module imports little."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Replaces values that Kafka 3 accepts and Kafka 4 refuses, since most files name an image of Kafka 3."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

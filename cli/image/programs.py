@@ -1,7 +1,5 @@
 """Runs the program that the launcher was called as. Imports are late, since health checks run often."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

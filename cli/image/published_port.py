@@ -5,8 +5,6 @@ node advertises `localhost` to the addresses from which an engine forwards the h
 other clients its own address in the network from which they come.
 """
 
-from __future__ import annotations
-
 import sys
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path

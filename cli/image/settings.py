@@ -4,8 +4,6 @@ Later layers win: the image's defaults, a mounted file, `KAFKA_…` variables, l
 `KRAFT_…` variables, and `--override`. Some files replace the `KAFKA_…` variables.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

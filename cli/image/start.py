@@ -1,7 +1,5 @@
 """Runs the node of a container that has no command line of `kraft-node`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Collects the variables that a caller gives to a start script: in its arguments, or in a sourced file."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ Scripts edit these files with `sed`, so each usual key has its line. A file that
 nothing about the user's node, and the variables stay in force beside such a file.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -5,8 +5,6 @@ images belong to user 1000, and Bitnami's to user 1001. The image never has root
 `setpriv` for each of the two, with that user's set-user-ID bit. Only user 10001 can reach these copies.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

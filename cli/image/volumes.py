@@ -9,8 +9,6 @@ not. Any other mount is the user's own. Only a guess from the mount's source tel
 anonymous. That guess may lead to a warning or a refusal, and never chooses a directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import Final

@@ -1,7 +1,5 @@
 """The verbs of `kraft-node takeover`. They import the server on use."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The lines of `kraft-node takeover check`, and of the previews of a release and of a discard."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs the verbs of `kraft-node takeover`. Each function returns the exit status."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Sequence

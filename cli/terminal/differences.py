@@ -1,7 +1,5 @@
 """Prints the difference of two schemas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Writes the results of operations for programs."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 from functools import cache

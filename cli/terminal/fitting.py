@@ -1,7 +1,5 @@
 """Fits a table into the width of a terminal. No word is cut, so that every name can be copied."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest

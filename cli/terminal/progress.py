@@ -1,7 +1,5 @@
 """Progress bars on stderr. A bar appears only on a screen, and vanishes at the end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

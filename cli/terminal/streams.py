@@ -1,7 +1,5 @@
 """The streams and the keyboard of a command. `kraft top` substitutes a terminal of its own."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

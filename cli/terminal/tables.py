@@ -3,8 +3,6 @@
 Rich's tables shrink their cells to a width, even in a pipe, and take seconds for 10,000 rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 

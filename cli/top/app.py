@@ -1,7 +1,5 @@
 """The Textual application, which connects the `TopNavigator` to a terminal."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`kraft top`. Textual is imported only when the command runs."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import os

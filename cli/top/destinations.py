@@ -1,7 +1,5 @@
 """The words of the `:` prompt: names of views, and commands."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

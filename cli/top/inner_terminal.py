@@ -1,7 +1,5 @@
 """The terminal of a command that runs on a thread inside `kraft top`."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

@@ -1,7 +1,5 @@
 """Gives each key to the prompt, to the shown view, or to the keys that all views share."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

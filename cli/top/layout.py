@@ -1,7 +1,5 @@
 """Lays out the screen: the cluster's state, the tabs, the framed view, and the keys or the prompt."""
 
-from __future__ import annotations
-
 from itertools import starmap
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The state of `kraft top`: the stack of views, the prompt, and the work in the background."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

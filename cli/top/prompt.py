@@ -4,8 +4,6 @@ Textual's Input gets keys through the focus, which moves later than a fast typis
 for a prompt would then act on the view, so this editor takes each key synchronously.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Commands and replies of the group coordinator, independent of API versions. Times are milliseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The configuration of the group coordinator."""
 
-from __future__ import annotations
-
 import msgspec
 
 from coordinator.group.consumer.config import ConsumerGroupConfig

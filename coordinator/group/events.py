@@ -1,7 +1,5 @@
 """Joins, leaves, expiries and rebalances, for the broker's log. Replay yields none, so a load is silent."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, Protocol
 

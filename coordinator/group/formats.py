@@ -19,8 +19,6 @@ Source: Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadata
 `GroupMetadataValue.json`, `GroupCoordinatorRecordHelpers`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable
 from functools import lru_cache

@@ -7,8 +7,6 @@ of an old cluster are idle. An idle group is checked again when its next offset 
 used the group. So a check costs as much as the groups that are in use or expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from coordinator.decision import ShardDecision

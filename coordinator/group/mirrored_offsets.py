@@ -5,8 +5,6 @@ source arrives, and a group that has moved here is never rewound, even while the
 A deletion at the source arrives too, unless the group has moved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from typing import Final
 

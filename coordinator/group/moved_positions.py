@@ -5,8 +5,6 @@ here also makes a group count as moved, while the real consumers work on at the 
 then *stale*: it is lower than the source's, or the source's position has changed more recently.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

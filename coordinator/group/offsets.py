@@ -6,8 +6,6 @@ Kafka's record for an offset with its own expiry has no field for the id. Such a
 record of the same commit, and inherits its id. After compaction of the ordinary record, a reload finds no id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Collects the effects of one command."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from coordinator.decision import DeferredReply, LogRecord, PendingReply, ShardDecision

@@ -1,7 +1,5 @@
 """A writable view of a mapping, made in constant time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, MutableMapping
 
 

@@ -1,7 +1,5 @@
 """Splits large housekeeping, such as expired offsets, into decisions that each fit into one batch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

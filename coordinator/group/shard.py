@@ -3,8 +3,6 @@
 A shard holds consumer groups of both protocols with their offsets, and share groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The topic metadata that groups need: names, ids and partition counts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from hashlib import blake2b

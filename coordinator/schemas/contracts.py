@@ -1,7 +1,5 @@
 """The metadata and rules of data contracts, which a version inherits from its predecessor and its config."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

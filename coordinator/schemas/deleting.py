@@ -3,8 +3,6 @@
 A soft delete hides a version, whose id still resolves. A permanent delete must follow a soft delete.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

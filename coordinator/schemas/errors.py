@@ -1,7 +1,5 @@
 """The registry's refusals, with Confluent's error codes."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

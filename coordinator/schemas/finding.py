@@ -1,7 +1,5 @@
 """Finds subjects, versions and ids. Functions whose names begin with `find` raise RegistryError."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 

@@ -12,8 +12,6 @@ Each record replaces the value of its own key, and affects no other key. So comp
 state. Only counters have no tombstones.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

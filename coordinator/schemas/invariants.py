@@ -4,8 +4,6 @@
 the finished records, so they also cover imports and mirrors. Only a bug can trip a check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from coordinator.decision import LogRecord

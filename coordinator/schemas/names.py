@@ -4,8 +4,6 @@
 subject or a context: either can have a config and a mode.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

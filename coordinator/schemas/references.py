@@ -1,7 +1,5 @@
 """Follows references between schemas, in both directions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -7,8 +7,6 @@ The state can change while a parser works, so a registration has three steps:
 3. `register` makes the records, unless the state now gives another plan. The shell then begins again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Configs and modes. A subject inherits from its context, and a context from `:.__GLOBAL:`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The registry's state, which only records change."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable
 from operator import attrgetter

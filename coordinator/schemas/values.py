@@ -1,7 +1,5 @@
 """The registry's values. Their JSON has the field names of Confluent's API, and is stored too."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks the acknowledgements of one partition, and turns them into ranges of one type."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ Clients take an acquired offset without data for a gap, and archive the record u
 acquired only together with its batch.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 import msgspec

@@ -5,8 +5,6 @@ is the limit, divided by the members that hold locks or are short. While a short
 share, no other member gets new records beyond the fair share. No lock is ever taken away.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

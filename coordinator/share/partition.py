@@ -20,8 +20,6 @@ Kafka's `SharePartition` limits the span from the start offset. This class limit
 that one long task does not stall the partition.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf

@@ -4,8 +4,6 @@ A *suspect* is a record whose member's connection was lost during a delivery. Th
 or may only have been beside such a record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

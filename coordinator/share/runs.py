@@ -4,8 +4,6 @@ A finished record is in no run. Time and memory therefore follow the unfinished 
 unfinished record lies back.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from enum import Enum, auto

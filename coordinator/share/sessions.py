@@ -1,7 +1,5 @@
 """The share sessions of one broker: one for each group and member, with its epoch and its partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from typing import Final
 

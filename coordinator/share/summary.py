@@ -1,7 +1,5 @@
 """The figures of a share partition, for commands and metrics."""
 
-from __future__ import annotations
-
 import msgspec
 
 

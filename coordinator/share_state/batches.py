@@ -1,7 +1,5 @@
 """Packs and merges the state batches of a share partition."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from heapq import heappop, heappush
 from itertools import pairwise

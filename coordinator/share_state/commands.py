@@ -5,8 +5,6 @@ The commands stand for Kafka's five ShareGroupState requests. A command names it
 outcome is an error code or the reply. Brokers of 0.5.0 read and write the same form.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import msgspec

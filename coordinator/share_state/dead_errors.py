@@ -6,8 +6,6 @@ gets another leader before the dead letter is written. Packed errors can be join
     error  offset int64 · size uint16 · text in UTF-8
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from struct import Struct
 from typing import Final

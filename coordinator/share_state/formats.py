@@ -17,8 +17,6 @@ A share partition's *name* is its key without the version. Batches stay packed (
 Kafka's `ShareSnapshotValue.json` and `ShareUpdateValue.json`.
 """
 
-from __future__ import annotations
-
 import struct
 from base64 import urlsafe_b64encode
 from struct import Struct

@@ -4,8 +4,6 @@ A task may run again, but no task may be skipped. So a task is finished in the c
 operator of either cluster has finished that task, and only if the copy has the task's record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -9,8 +9,6 @@ the log may lose everything before the oldest of these snapshots. A round of pru
 Kafka's counterpart is `ShareCoordinatorShard`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

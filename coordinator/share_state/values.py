@@ -1,7 +1,5 @@
 """The stored state of a share partition, as its leader and the share coordinator exchange it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID

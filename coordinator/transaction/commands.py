@@ -1,7 +1,5 @@
 """Commands and replies of the transaction coordinator."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tracks one deadline per key."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Rules for a producer that asks for its next epoch (KIP-360)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner

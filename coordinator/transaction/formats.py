@@ -9,8 +9,6 @@ previous producer id (0), next producer id (1), client transaction version (2). 
 Source: Kafka's `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from struct import Struct

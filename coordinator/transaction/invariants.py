@@ -1,7 +1,5 @@
 """The rules that every written change of a transactional id obeys."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from coordinator.transaction.states import TransactionMetadata, TransactionStatus

@@ -6,8 +6,6 @@ this broker's metadata may be brand new, and stays queued until newer metadata l
 another. Source: Kafka's `TransactionMarkerChannelManager` and `TransactionMarkerRequestCompletionHandler`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 

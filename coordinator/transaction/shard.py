@@ -10,8 +10,6 @@ pending write, where Kafka would answer CONCURRENT_TRANSACTIONS. Three invariant
 Source: Kafka's `TransactionCoordinator`, KIP-98, KIP-360, KIP-890.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 

@@ -10,8 +10,6 @@ A transition is a method that returns the next value. The shard decides whether 
 are wall clock milliseconds. Source: Kafka's `TransactionMetadata` and `TransactionState` (KIP-98, KIP-360).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

@@ -3,8 +3,6 @@
 The steps are blocking, so this module owns an event loop and runs it during each call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any

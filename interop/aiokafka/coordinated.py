@@ -1,7 +1,5 @@
 """Members of groups, and transactional producers, as blocking objects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with aiokafka."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

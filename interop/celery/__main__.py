@@ -1,7 +1,5 @@
 """Runs the suites, and exits with 1 after a failure that nothing explains."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

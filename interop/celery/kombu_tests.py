@@ -1,7 +1,5 @@
 """Applies kombu's tests for all transports to TEST_BROKER. Runs as `t/integration/test_broker.py` there."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A pytest plugin for the suites' process: appends each outcome to the file that TEST_OUTCOMES names."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """Unpacks the tests of a source package, and runs them with a broker."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Decides which failures count against this broker."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path

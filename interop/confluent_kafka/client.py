@@ -1,7 +1,5 @@
 """Implements `Client` with confluent-kafka."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Settings and error handling for confluent-kafka's producers and consumers."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Members of groups, and transactional producers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from confluent_kafka import Consumer, Producer, TopicPartition

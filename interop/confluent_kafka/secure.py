@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with confluent-kafka."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """The steps of share groups, with confluent-kafka's `ShareConsumer`."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Captures random changes of PostgreSQL with Debezium during faults, and compares every cell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Each reader returns the column `n` of a topic's table, through the REST catalog at `url`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

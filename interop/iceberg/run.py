@@ -1,7 +1,5 @@
 """`python -m interop iceberg` tries four readers, and `debezium` compares tables with PostgreSQL."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Tables of PostgreSQL with a column of each type, and random changes to their rows and definitions."""
 
-from __future__ import annotations
-
 import json
 import random
 import struct

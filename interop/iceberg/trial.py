@@ -1,7 +1,5 @@
 """Writes transactions into topics with tables, while writers, brokers, the controller and the store fail."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Every step, with the console tools alone."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

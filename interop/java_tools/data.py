@@ -1,7 +1,5 @@
 """The console producer and the console consumer without groups."""
 
-from __future__ import annotations
-
 import re
 
 from interop.java_tools.tools import Tools, now_ms

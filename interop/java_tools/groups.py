@@ -1,7 +1,5 @@
 """Groups of console consumers, inspected with kafka-consumer-groups."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Sequence

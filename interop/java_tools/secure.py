@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with Kafka's console tools and `--command-config`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Share groups of console share consumers, inspected with kafka-share-groups."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs Apache Kafka's console tools and parses their output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

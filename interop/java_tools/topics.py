@@ -1,7 +1,5 @@
 """Topics, their configuration, and the cluster."""
 
-from __future__ import annotations
-
 import re
 
 from interop.java_tools.tools import Tools

@@ -1,7 +1,5 @@
 """Transactions, using the tools' only transactional producer: kafka-producer-perf-test."""
 
-from __future__ import annotations
-
 import re
 
 from interop.java_tools.tools import Tools

@@ -1,7 +1,5 @@
 """Implements `Client` with kafka-python."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """kafka-python's consumer in its own thread, as in a real program."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable

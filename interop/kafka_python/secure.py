@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with kafka-python."""
 
-from __future__ import annotations
-
 import logging
 import re
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Implements `Client` with kcat command lines."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

@@ -1,7 +1,5 @@
 """Members of groups, each a kcat that runs for a while."""
 
-from __future__ import annotations
-
 import time
 
 from interop.kcat.program import Running, messages, once, rebalances, settings

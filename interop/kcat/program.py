@@ -1,7 +1,5 @@
 """Runs kcat, to completion or in the background."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with kcat."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Runs commands to their end. The `kraft` commands are shown with their output, as in a terminal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

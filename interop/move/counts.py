@@ -1,7 +1,5 @@
 """Counts the programs' output against the fed numbers, and prints the counts as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A MariaDB server on loopback, with a binary log and the table `shop.numbers`."""
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import os

@@ -1,7 +1,5 @@
 """The four programs of the stack. Each program turns the fed numbers into the same numbers in its output."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import json

@@ -1,7 +1,5 @@
 """Runs the move, and reports the counts."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The steps of docs/mirrors/moving.md, with the commands that an operator types."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Feeds consecutive numbers to the stack, and waits for the programs' output."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Runs npm's `oidc-provider` on loopback. Node.js comes with pyright; the packages go to `.interop/`."""
 
-from __future__ import annotations
-
 import filecmp
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Runs the registry's clients, and writes their table."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import tempfile

@@ -1,7 +1,5 @@
 """ACLs as the fields of CreateAcls, with Kafka's codes."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from interop.security.wire import Fields

@@ -1,7 +1,5 @@
 """Makes the certificates, key stores and bearer tokens of a run."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

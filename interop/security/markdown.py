@@ -1,7 +1,5 @@
 """Paragraphs and tables of the generated pages."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """One secured node, of kraft-node or of Apache Kafka. Both read the same properties."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

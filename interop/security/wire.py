@@ -1,7 +1,5 @@
 """Sends raw requests as one user, in any version and without a client's retries or checks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence

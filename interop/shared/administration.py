@@ -1,7 +1,5 @@
 """Admin client steps. The topic from `create_topic` exists until `delete_topic`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The cases of a secured run, as the Python scripts read them. See interop/README.md."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass

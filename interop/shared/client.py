@@ -4,8 +4,6 @@ A method that is not overridden makes its steps unsupported. Broker errors surfa
 exceptions; `Client.code` extracts the Kafka error code.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

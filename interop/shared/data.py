@@ -1,7 +1,5 @@
 """Steps that produce and consume with manual assignment, and their topics."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Consumer groups, of both protocols."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Waits until a new topic has reached every broker."""
 
-from __future__ import annotations
-
 import asyncio
 
 from interop.shared.reporting import Deadline

@@ -1,7 +1,5 @@
 """Reports the outcomes of steps from the Python scripts."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping

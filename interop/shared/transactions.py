@@ -1,7 +1,5 @@
 """Steps with transactional producers."""
 
-from __future__ import annotations
-
 import contextlib
 
 from interop.shared.client import Client, Member, MemberSettings

@@ -1,7 +1,5 @@
 """Parses a Python client's command line and runs all steps."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Each program runs within `async with`, with its files in `directory`, and raises StartError."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Feeds numbers through a program, kills the leader of its output meanwhile, and counts the output."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

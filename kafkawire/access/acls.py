@@ -1,7 +1,5 @@
 """An ACL and a filter of ACLs, with Kafka's codes."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final, NamedTuple
 

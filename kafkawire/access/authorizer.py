@@ -7,8 +7,6 @@
 5. Everything else is denied.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final, NamedTuple
 

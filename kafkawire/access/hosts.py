@@ -1,7 +1,5 @@
 """The host of an ACL: `*`, an IP address as Java prints it, or a network such as 10.0.0.0/8."""
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network

@@ -1,7 +1,5 @@
 """An immutable set of ACLs. A lookup costs the same with ten ACLs and with ten thousand."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Derives the keys that SCRAM stores in place of a password (RFC 5802)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final, NamedTuple

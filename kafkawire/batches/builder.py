@@ -1,7 +1,5 @@
 """Builds record batches, as producers do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """Decodes the records of a batch in bulk, into one list for each field."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

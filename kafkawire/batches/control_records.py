@@ -1,7 +1,5 @@
 """Control batches, whose single record marks the end of a transaction (KIP-98)."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from struct import Struct
 from typing import NamedTuple

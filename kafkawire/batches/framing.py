@@ -6,8 +6,6 @@ blocks and dictionaries, and takes an empty block for the end of the records.
 Of the other codecs, only gzip has such a form: see `unpacking.unpack`.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

@@ -3,8 +3,6 @@
 The layout and its source are described in `kafkawire.records`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final, NamedTuple

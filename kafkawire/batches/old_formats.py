@@ -5,8 +5,6 @@ timestamp, then key and value. A compressed message wraps a message set in its v
 its last record. Wrapped offsets are absolute in format 0, and relative in format 1 (KIP-31, KIP-32).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby
 from struct import Struct

@@ -1,7 +1,5 @@
 """Decompresses and decodes the records of a batch. Consumers need this; brokers rarely do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ and sequences, so offsets and producer state are unaffected. Source: `MemoryReco
 which stores the delete horizon of tombstones in the base timestamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

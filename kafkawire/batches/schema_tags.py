@@ -4,8 +4,6 @@ A tag is a zero byte and an id of 4 bytes, or the byte 1 and a GUID. The header 
 `__value_schema_id` has the tag. Without that header, the key or the value begins with the tag.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final
 from uuid import UUID

@@ -7,8 +7,6 @@ because the varints of the offset and the timestamp grow.
 Only an installation without compiled kernels takes this shortcut.
 """
 
-from __future__ import annotations
-
 from struct import iter_unpack
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Sources: RFC 1952 (gzip), RFC 8878 (zstd), and the descriptions of the lz4 frame and snappy formats.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.aliases import Buffer

@@ -5,8 +5,6 @@ Here the codecs write into mapped memory in pieces, with the GIL released. `unpa
 loop, and gives up on a batch that would take long.
 """
 
-from __future__ import annotations
-
 import mmap
 import zlib
 from itertools import islice

@@ -10,8 +10,6 @@ A field that a version lacks is not encoded, and has its default after decoding.
 bytes, a list or a struct nullable. The zero UUID is None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set as AbstractSet
 from typing import Annotated, Final
 

@@ -4,8 +4,6 @@ A compiled decoder takes `data`, the position `at` and an `ItemBudget`. It retur
 position.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from functools import cache

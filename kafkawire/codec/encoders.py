@@ -3,8 +3,6 @@
 A compiled encoder takes the struct as `message`, and appends its bytes to the bytearray `out`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from functools import cache

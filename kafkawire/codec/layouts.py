@@ -1,7 +1,5 @@
 """Resolves a message's declaration into its wire layout in one version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from functools import cache

@@ -4,8 +4,6 @@ The readers raise IndexError at the end of the data. Decoders convert IndexError
 INVALID_REQUEST in one place, which saves a bounds check per field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from struct import Struct
 from struct import error as struct_error

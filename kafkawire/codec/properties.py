@@ -1,7 +1,5 @@
 """The syntax of Java properties files, which configure Kafka's nodes and clients."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator

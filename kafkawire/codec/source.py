@@ -3,8 +3,6 @@
 The source is derived from declarations alone. No byte of a message becomes code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads and writes the arrays of topics and their partitions in Produce and Fetch messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter

@@ -5,8 +5,6 @@ before anything is allocated. Readers raise KafkaError(INVALID_REQUEST), IndexEr
 UnicodeDecodeError; `decoders` turns the last three into the first.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 from uuid import UUID

@@ -4,8 +4,6 @@ Source: `org.apache.kafka.common.utils.ByteUtils`. The readers raise IndexError 
 their callers translate. A number that is longer than its type raises KafkaError(INVALID_RECORD).
 """
 
-from __future__ import annotations
-
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 

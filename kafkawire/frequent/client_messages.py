@@ -4,8 +4,6 @@ The table lists the frequent APIs, which have their own types in this package. O
 classes from `messages.request_class` and `messages.response_class`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from importlib import import_module

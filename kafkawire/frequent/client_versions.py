@@ -5,8 +5,6 @@ response has a plain header. A broker that does not know the version responds in
 are in tagged fields (KIP-584).
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from struct import Struct
 from struct import error as struct_error

@@ -1,7 +1,5 @@
 """Leader addresses in Produce and Fetch responses, for clients with stale metadata (KIP-951)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from typing import NamedTuple

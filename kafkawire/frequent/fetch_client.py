@@ -1,7 +1,5 @@
 """Encodes Fetch requests and decodes their responses, versions 4 to 18."""
 
-from __future__ import annotations
-
 from struct import Struct
 from struct import error as struct_error
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The Fetch request as a broker reads it. See `kafkawire.fetch`."""
 
-from __future__ import annotations
-
 from functools import partial
 from struct import Struct
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The Fetch response as a broker writes it. See `kafkawire.fetch`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from struct import Struct
 from typing import NamedTuple, Protocol

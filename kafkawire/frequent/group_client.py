@@ -1,7 +1,5 @@
 """The client's types of Heartbeat and OffsetCommit, translated to and from the declared messages."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from uuid import UUID
 

@@ -5,8 +5,6 @@ the instance id, 4 is flexible. OffsetCommit has a retention time from 2 to 4 on
 epoch, 7 the instance id, 8 is flexible, 9 supports KIP-848 groups, 10 uses topic ids.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from struct import Struct
 from struct import error as struct_error

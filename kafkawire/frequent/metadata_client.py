@@ -5,8 +5,6 @@ flag, 5 offline replicas, 7 leader epochs (KIP-320), 8 authorized operations (no
 flexible, 10 adds topic ids (KIP-516), 13 a top-level error.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from struct import error as struct_error
 from typing import NamedTuple

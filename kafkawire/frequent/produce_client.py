@@ -1,7 +1,5 @@
 """Encodes Produce requests and decodes their responses, versions 3 to 13."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from operator import itemgetter
 from struct import Struct

@@ -1,7 +1,5 @@
 """The Produce request as a broker reads it. See `kafkawire.produce`."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The Produce response as a broker writes it. See `kafkawire.produce`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from struct import Struct

@@ -1,7 +1,5 @@
 """Encodes the responses of ShareFetch and ShareAcknowledge. Large batches stay in their files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from struct import Struct
 from typing import Any, Final

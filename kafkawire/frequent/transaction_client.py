@@ -1,7 +1,5 @@
 """The client's types of EndTxn and TxnOffsetCommit, translated to and from the declared messages."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import NamedTuple
 

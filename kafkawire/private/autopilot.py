@@ -1,7 +1,5 @@
 """The calls that show and steer the autopilot."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

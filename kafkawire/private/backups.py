@@ -1,7 +1,5 @@
 """The calls of `kraft backups`. Any broker answers. Times are milliseconds since 1970."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 import msgspec

@@ -3,8 +3,6 @@
 Unknown fields are ignored, so a later release may add fields that have a default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

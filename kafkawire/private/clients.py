@@ -1,7 +1,5 @@
 """The call that lists the clients which have asked a broker for something that it does not support."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

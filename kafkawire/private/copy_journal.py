@@ -4,8 +4,6 @@ The copy writes the entries. A promoted mirror reads them at its source, to tell
 late records. Earlier releases ignore the fields that they do not know.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

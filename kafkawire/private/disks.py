@@ -3,8 +3,6 @@
 Sizes are bytes.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The calls of `kraft iceberg` and `kraft sql`, and the names of a table's files. Any broker answers."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

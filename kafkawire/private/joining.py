@@ -1,7 +1,5 @@
 """The call that rotates the join token. No call returns a token, since a token opens the whole cluster."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The call that describes how busy a broker is."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ Any broker takes a change, and replies when its own metadata have the change. A 
 and its message names the next step. None stands for an unknown number. Times are milliseconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from fnmatch import fnmatchcase

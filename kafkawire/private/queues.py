@@ -1,7 +1,5 @@
 """The calls that describe the tasks of share groups. None stands for an unknown number."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The call that carries a request of the schema registry's REST API over the Kafka port."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

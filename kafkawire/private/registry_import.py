@@ -1,7 +1,5 @@
 """The changes by which a registry takes over another registry, and the JSON of `POST /schemas/import`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Final
 

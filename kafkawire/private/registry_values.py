@@ -3,8 +3,6 @@
 Their JSON has the field names of Confluent's API, and is stored too.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import Struct, ValidationError, convert

@@ -1,7 +1,5 @@
 """The calls that list, keep, verify and repair restore points. A broker reads only its own bucket."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 import msgspec

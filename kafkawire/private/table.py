@@ -1,7 +1,5 @@
 """All private calls."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Returns the pages of anonymous memory to the system."""
 
-from __future__ import annotations
-
 import mmap
 import sys
 

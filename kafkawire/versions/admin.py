@@ -1,7 +1,5 @@
 """Differences in behaviour between versions of the admin APIs, kept out of the handlers."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

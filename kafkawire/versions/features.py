@@ -1,7 +1,5 @@
 """Finalized features (KIP-584): the capabilities that clients may rely on beyond API versions."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

@@ -1,7 +1,5 @@
 """The requests that a follower may answer (KIP-392), and the errors that send a reader to another replica."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ANY_REPLICA: Final = -2

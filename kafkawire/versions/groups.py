@@ -1,7 +1,5 @@
 """Differences in behaviour between versions of the group APIs, kept out of the handlers."""
 
-from __future__ import annotations
-
 
 def requires_member_id(version: int) -> bool:
     """Whether clients of this JoinGroup version rejoin with an assigned member id (KIP-394)."""

@@ -1,7 +1,5 @@
 """The versions of Fetch whose clients simply ask again after an empty response."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _FIRST_VERSION: Final = 11

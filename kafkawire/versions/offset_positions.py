@@ -1,7 +1,5 @@
 """The special timestamps of ListOffsets (Kafka's `ListOffsetsRequest`), and errors for old clients."""
 
-from __future__ import annotations
-
 from types import MappingProxyType
 from typing import Final
 

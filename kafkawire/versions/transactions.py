@@ -1,7 +1,5 @@
 """Differences in behaviour between versions of the transaction APIs, kept out of the handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

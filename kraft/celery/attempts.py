@@ -1,7 +1,5 @@
 """The headers of a task's copy, which a worker writes to put the task back or to delay the task."""
 
-from __future__ import annotations
-
 from kraft.client.producing.outbox import HeaderList
 from kraft.client.sharing.deliveries import Delivery
 

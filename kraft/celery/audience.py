@@ -1,7 +1,5 @@
 """Keeps a task out of a priority topic that the queue's workers ignore, as those of version 0.5.0 do."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

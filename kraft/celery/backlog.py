@@ -1,7 +1,5 @@
 """Counts and deletes the tasks of a shared queue, and asks which workers read the queue."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import closing

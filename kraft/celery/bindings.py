@@ -4,8 +4,6 @@ A record's key is a shared queue's `Binding` as a JSON array, or an `Announcemen
 object.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager

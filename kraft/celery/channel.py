@@ -4,8 +4,6 @@ A queue with `auto_delete` or `exclusive` is private (`mailboxes`), unless Celer
 Each other queue is a topic (`intake`).
 """
 
-from __future__ import annotations
-
 import logging
 import uuid
 from collections.abc import Callable, Sequence

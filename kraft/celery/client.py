@@ -1,7 +1,5 @@
 """The SDK client behind kombu's connections: one event loop in a thread, for each process and options."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine

@@ -1,7 +1,5 @@
 """The consuming half of kombu's channel: consumers, deliveries and acknowledgements."""
 
-from __future__ import annotations
-
 import logging
 import math
 import sys

@@ -5,8 +5,6 @@ sender renews the queue's binding, and then waits while the queue is marked as c
 queue, and then spares a queue whose binding was renewed. At least one side sees the other side's record.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

@@ -1,7 +1,5 @@
 """A descriptor by which the client's thread wakes the thread that consumes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from kraft.sync.threads import unpatched

@@ -3,8 +3,6 @@
 Everything lies in the value, because Apache Kafka's dead letters lose a record's headers.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys

@@ -4,8 +4,6 @@ As on Redis, a use is a publication or a consumption by a process that has decla
 knows the argument, so the next such process deletes the expired messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

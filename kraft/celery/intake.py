@@ -13,8 +13,6 @@ Any other task that has not begun is given back. Only kraft-node does that witho
 other brokers such a task is put back before the attempts would make the task a suspect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

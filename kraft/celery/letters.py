@@ -3,8 +3,6 @@
 The brokers write a dead letter after a task's last attempt, and the worker of that attempt may be dead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -4,8 +4,6 @@ The process follows the topic of each exchange that has a private queue here, fr
 A record's key is its routing key. The default exchange, "", reaches a queue by its name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

@@ -1,7 +1,5 @@
 """Reads a kombu connection's URL and transport options, and names the topics."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import ssl

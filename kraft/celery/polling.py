@@ -1,7 +1,5 @@
 """Acquires single tasks of a shared queue for `basic_get`, and no task between the calls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Finds the queues of a message, and stores the message for each of them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Decides each option of kombu's Redis transport that is no option of this transport."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any

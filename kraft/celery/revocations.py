@@ -4,8 +4,6 @@ The queue gets a marked copy of a withdrawn task at once. A worker discards that
 its chord and the events learn of the revocation in Celery's usual way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Decides which queues get a message, by AMQP's rules. Brokers know no exchanges, so the sender decides."""
 
-from __future__ import annotations
-
 import re
 import sys
 from functools import lru_cache

@@ -3,8 +3,6 @@
 No limit is lowered: a task that waits in a delay topic must still fit into its queue and its dead letter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Reads a range of offsets of one of the transport's topics."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager

@@ -1,7 +1,5 @@
 """The queues of one share member: their priority topics, their order, and their delayed tasks' relays."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Creates the transport's topics at their first use, and writes to them."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """kombu's transport for the scheme `kraft`: one connection, with its channels."""
 
-from __future__ import annotations
-
 import sys
 import time
 from itertools import count

@@ -1,7 +1,5 @@
 """The admin client: manages topics and describes a cluster through Kafka's admin requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

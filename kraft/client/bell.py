@@ -1,7 +1,5 @@
 """Wakes a single waiting task, at a fraction of the cost of an event with a timeout."""
 
-from __future__ import annotations
-
 import asyncio
 
 

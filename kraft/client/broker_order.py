@@ -5,8 +5,6 @@ from its cluster keeps naming old leaders and coordinators. The other brokers om
 fenced.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress

@@ -12,8 +12,6 @@ which cluster it belongs to. If that is another cluster:
   by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

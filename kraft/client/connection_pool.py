@@ -1,7 +1,5 @@
 """Keeps a client's connections for reuse, one for each address and purpose."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 

@@ -4,8 +4,6 @@ A broker responds in request order, so a long poll delays later requests. Consum
 dedicated connections. The network is passed in as a `Dial`, which the simulation replaces.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import math

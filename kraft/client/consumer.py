@@ -1,7 +1,5 @@
 """A consumer of manually assigned partitions. `group_consumer` has the consumer for groups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from types import TracebackType

@@ -1,7 +1,5 @@
 """Finds the coordinator of a group or transactional id, and follows the coordinator when it moves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from enum import IntEnum

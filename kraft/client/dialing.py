@@ -3,8 +3,6 @@
 An event loop tries the addresses one after another, so a machine that is off would use up the whole timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

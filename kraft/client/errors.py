@@ -1,7 +1,5 @@
 """Errors that callers must handle differently."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 
 REPLACED = "a new cluster has replaced the client's cluster"

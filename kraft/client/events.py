@@ -1,7 +1,5 @@
 """Logs a client's lost brokers, group changes and retries, and counts the retries."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """A consumer that shares the partitions of its topics with the other members of a group."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The idempotent producer: `acks=all`, every record stored once, in order within its partition."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

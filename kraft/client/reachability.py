@@ -1,7 +1,5 @@
 """Tracks the addresses that refuse connections: paces the attempts, and logs losses and returns."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import deque

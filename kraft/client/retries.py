@@ -3,8 +3,6 @@
 Brokers, schema registries, token functions and background work differ only in their `RetryPolicy`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the files that a client's settings name: properties, certificates and keys."""
 
-from __future__ import annotations
-
 import os
 
 from kraft.client.errors import SettingsError

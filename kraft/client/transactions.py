@@ -5,8 +5,6 @@ its own epoch (KIP-890). Otherwise the producer adds new partitions by a request
 Kafka's producer: a fatal error requires closing, an abortable error requires an abort.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from types import TracebackType

@@ -1,7 +1,5 @@
 """The time before a certificate's expiry at which nodes, the doctor and the listing begin to warn."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Final
 

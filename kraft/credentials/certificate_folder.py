@@ -9,8 +9,6 @@
 A key store is one file, so that no reader meets a new key beside an old certificate.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -4,8 +4,6 @@ The extensions satisfy the strict checks of OpenSSL (Python 3.13), Java and Go. 
 `cryptography`, so import it only where security is configured.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Sequence

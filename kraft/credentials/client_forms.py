@@ -1,7 +1,5 @@
 """A user's settings for SCRAM over TLS, in the form of each client."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

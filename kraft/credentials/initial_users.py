@@ -3,8 +3,6 @@
 The first active controller copies its file into the empty metadata log. Later the file has no effect.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Reads an authority that the operator has made with other tools, and checks that nodes can use it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from itertools import pairwise

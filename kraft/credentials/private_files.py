@@ -1,7 +1,5 @@
 """Writes files that hold secrets, and that a running program may read at any moment."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Tells a node's secret keys by their names, and names the variables that keep them off a command line."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _ENDINGS: Final = (

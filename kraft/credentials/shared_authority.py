@@ -4,8 +4,6 @@ Each step of a rollover gives the copy a later version in `rollover.json`. Nodes
 they find, so a step in one folder reaches all. The version is written last: an interrupted step is repeated.
 """
 
-from __future__ import annotations
-
 import secrets
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple

@@ -1,8 +1,6 @@
 """The page in Django's admin: shows tasks and their errors, cancels tasks, and enqueues them again."""
 # mypy: allow-untyped-decorators
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The backend of `TASKS`: `"BACKEND": "kraft.django.backend.KraftBackend"`."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

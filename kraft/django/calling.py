@@ -1,7 +1,5 @@
 """Calls a task that is marked as running, sends its signals, and stores its outcome."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

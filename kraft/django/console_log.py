@@ -1,7 +1,5 @@
 """Prints a worker's log on the console, without repeating what the project's own handlers print."""
 
-from __future__ import annotations
-
 import logging
 import sys
 

@@ -1,7 +1,5 @@
 """A worker's use of the database: waits through outages, and keeps tasks' connections and its own apart."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -1,7 +1,5 @@
 """The flags of `kraft_worker`, and their checks."""
 
-from __future__ import annotations
-
 import logging
 import math
 from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError

@@ -5,8 +5,6 @@ it was sent, does not wait in the delay topic, and is unchanged after the group 
 A task whose topic or cluster was replaced is not lost: `resending` takes such a task first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection

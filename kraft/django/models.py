@@ -1,7 +1,5 @@
 """The table of tasks."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads the `OPTIONS` of a backend, and names its topics."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Mapping

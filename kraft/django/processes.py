@@ -6,8 +6,6 @@ group, so the children of a task end with that process, also if the worker is ki
 `task_process` is the process's side.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import multiprocessing

@@ -1,7 +1,5 @@
 """Deletes old results, for `kraft_prune` and for workers with `--prune-days`."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -4,8 +4,6 @@ Django's own restart would kill the running tasks. Here the worker stops as afte
 then replaces itself. A trial run comes first, so that a mistake in an edit does not end the worker.
 """
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

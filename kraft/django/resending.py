@@ -5,8 +5,6 @@ If one of these ids has changed, the record has ended with its topic, and nobody
 A needless second record is harmless, because only one record starts a task.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from functools import partial

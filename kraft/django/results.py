@@ -1,7 +1,5 @@
 """Turns rows into Django's `TaskResult`, and values and exceptions into the fields of a row."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from traceback import format_exception

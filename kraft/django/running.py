@@ -1,7 +1,5 @@
 """Decides whether a delivered record runs its task, and marks the task as running."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import uuid

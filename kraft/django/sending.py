@@ -1,7 +1,5 @@
 """Sends the record of a task, and creates the topics at their first use."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

@@ -12,8 +12,6 @@ worker, and that id tells whether the worker could mark its sessions. The ids of
 Each session on PostgreSQL also watches its own client. That frees its locks without waiting for a retry.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import time

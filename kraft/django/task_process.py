@@ -7,8 +7,6 @@ did, through `manage.py` and the system checks, and runs each task with the work
 A new process imports this module before Django is set up. The functions therefore import the models.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import gc

@@ -1,7 +1,5 @@
 """Runs a project's tasks inside its tests, without a cluster and without a worker."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import DatabaseError, connections, transaction

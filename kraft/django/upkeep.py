@@ -1,7 +1,5 @@
 """A worker's periodic jobs: sends unsent tasks, looks for lost tasks, and deletes old results."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

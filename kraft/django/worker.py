@@ -1,7 +1,5 @@
 """The process of `kraft_worker`: waits for the database and the cluster, takes tasks, and stops."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

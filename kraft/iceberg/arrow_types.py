@@ -1,7 +1,5 @@
 """Iceberg's types as Arrow types whose fields carry Iceberg's ids, and the widening of stored values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

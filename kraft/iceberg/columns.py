@@ -16,8 +16,6 @@ Nor are both `a.b` and a nested column `a` allowed, since Iceberg joins nested n
 refuses two fields of one full name. The names with a type have `_` for each dot.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Decodes the output of Kafka Connect's JsonConverter, in which each key or value carries its own schema."""
 
-from __future__ import annotations
-
 import base64
 from collections import defaultdict
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The functions raise MissingFileError. A copy counts when the writer has committed a version on top of it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Writes and reads the Parquet files of a draft: data files, and their files of position deletes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A value that is no envelope is taken as the row itself, which is the output of `ExtractNewRecordState`.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A table's origins cannot decide this. The order of the records does not tell whi
 since old producers keep writing, and releases before 0.17.0 did not record all defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from http import HTTPStatus
 from typing import Final

@@ -1,7 +1,5 @@
 """The warnings that a view's fields may earn. A query's use of a field, and the field's values, decide."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The next version of a table. A draft stores new files only, so an abandoned draft changes nothing."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pyarrow as pa

@@ -5,8 +5,6 @@ other function, and every cast, makes a new value. So `max(price)` orders the fi
 `price AS p`, while `max(price::DOUBLE)` only reads the field.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

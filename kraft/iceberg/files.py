@@ -1,7 +1,5 @@
 """The files of one table. A name has the version that the file was written for, a token and the size."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Collection

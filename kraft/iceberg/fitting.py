@@ -1,7 +1,5 @@
 """Fits decoded rows into the columns of a draft, and marks the rows that are incomplete."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.compute as pc
 

@@ -4,8 +4,6 @@ The records behind a snapshot go through the table writer's own code into a temp
 exactly the rows that the next commit would have. A topic without a table is an empty table with a long tail.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Turns the values that fit no column into the JSON of the column `_rest`."""
 
-from __future__ import annotations
-
 import base64
 import json
 from bisect import bisect_right

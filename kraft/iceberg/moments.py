@@ -10,8 +10,6 @@ ends are then the start of its open transaction, or else the high watermark. Oth
 attempt. A table's snapshot must be chosen before this, so that it has no part of a later transaction.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence

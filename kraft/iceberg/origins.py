@@ -1,7 +1,5 @@
 """Records which field of the records each column stores. A table keeps this in one of its properties."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads a topic's committed records into a draft."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Converts the result of a query for output, in DuckDB, since the times of Python end in the year 9999."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import tempfile

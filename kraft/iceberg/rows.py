@@ -1,7 +1,5 @@
 """Decodes fetched records to rows. A record that cannot be decoded becomes a row with an error."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The owner holds a lock on a file in its folder, which the system releases howeve
 gets its size only under that lock, so a folder that is just being created is never taken for abandoned.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

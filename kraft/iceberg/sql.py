@@ -1,7 +1,5 @@
 """Runs a query in DuckDB over topics."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Finds the statements of a text, and the tables that a statement reads. DuckDB's parser does the work."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 They come from the Parquet footer, so they cost no further pass over the rows. Only NaNs are counted here.
 """
 
-from __future__ import annotations
-
 import struct
 import sys
 from collections import Counter

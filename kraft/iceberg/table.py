@@ -5,8 +5,6 @@ let readers skip files, and scattered times make no small files. Each data file 
 position deletes, which the next deletion replaces.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import uuid

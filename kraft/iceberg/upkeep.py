@@ -1,7 +1,5 @@
 """Merges small files, removes old and deleted rows, and expires snapshots."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Container

@@ -6,8 +6,6 @@ become text, and a mixture with objects or lists becomes JSON. Lists, maps and s
 part.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence

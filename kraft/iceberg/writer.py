@@ -4,8 +4,6 @@ The swap succeeds only if the pointer still names the version on which the round
 was replaced, or that has lost a reply, can never add a record twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -4,8 +4,6 @@ A `ManagedProcess` is one program that announces itself on `--ready-fd` (see `kr
 program passes its `--parent-pid` to `die_with_parent`, so that it never outlives its supervisor.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

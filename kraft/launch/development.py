@@ -1,7 +1,5 @@
 """The settings that `kraft-node dev` and the test kit share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

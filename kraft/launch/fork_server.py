@@ -7,8 +7,6 @@ Imports take four fifths of a node's start. The standard input is a socket to `k
 3. The server writes two lines to the channel: the process id at once, and the exit status at the end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import json

@@ -3,8 +3,6 @@
 `dev` imports this module before anything else, so the module imports little.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import json

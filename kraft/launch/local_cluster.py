@@ -1,7 +1,5 @@
 """Plans the nodes and ports of a loopback cluster, and runs each node as a process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Words the failure to bind a port, for nodes and commands alike."""
 
-from __future__ import annotations
-
 import socket
 
 from kraft.system.sockets import error_text

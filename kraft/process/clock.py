@@ -1,7 +1,5 @@
 """The clock interface. Code that needs the time takes a `Clock`, and never reads a global clock."""
 
-from __future__ import annotations
-
 import time
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Reports a failure as one line on stderr: `error: what failed: why. What to do.`"""
 
-from __future__ import annotations
-
 import sys
 
 from kraft.process.printable import printable

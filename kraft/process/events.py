@@ -15,8 +15,6 @@ Only a bug has a traceback. A problem that repeats is thinned out here (`repeate
 retries needs no limit of its own.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import math

@@ -4,8 +4,6 @@ A process that hangs either sleeps or uses CPU time, and both count. So the limi
 an overloaded machine. Without Linux's /proc, all time counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping

@@ -3,8 +3,6 @@
 A stranger is a connection that has not proved to be a node. No request's body is ever decompressed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Checks of an HTTP request that the console and a broker's APIs share: host name, origin and body."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Limits the log lines that callers can cause. Each minute has a new budget, so the lines never dry up."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Hashable

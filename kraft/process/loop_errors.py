@@ -1,7 +1,5 @@
 """Keeps the event loop from reporting an abandoned TLS connection as a bug."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from typing import Any

@@ -6,8 +6,6 @@ bytes, so it may leave such a cycle for minutes. A protocol therefore forgets it
 `connection_lost`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ A lookup may outlast a connection attempt: glibc waits five seconds for a silent
 lookup continues, and the next attempt reuses it. Equal queries share one lookup, which has its own thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

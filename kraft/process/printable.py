@@ -1,7 +1,5 @@
 """The one rule for text that others have chosen: no output has an active character, only its escape."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

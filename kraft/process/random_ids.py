@@ -1,7 +1,5 @@
 """Random ids of clusters and delegation tokens."""
 
-from __future__ import annotations
-
 import secrets
 
 

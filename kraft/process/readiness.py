@@ -4,8 +4,6 @@ The node writes `KRAFT READY {json}` once, when it can serve. The supervisor pas
 `--ready-fd`. If the pipe closes without the line, the node failed and its log says why.
 """
 
-from __future__ import annotations
-
 import json
 import os
 

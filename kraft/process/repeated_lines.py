@@ -4,8 +4,6 @@ The first few equal lines are written. Then one line a minute is written, with t
 A line that has not occurred for a minute is new again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final

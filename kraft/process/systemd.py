@@ -1,7 +1,5 @@
 """Reports a service's state to systemd, as `sd_notify(3)` does."""
 
-from __future__ import annotations
-
 import socket
 
 from kraft.process.events import Events

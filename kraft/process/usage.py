@@ -1,7 +1,5 @@
 """Runs a Typer app, and reports a wrong command line in the form of every other error."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Sequence

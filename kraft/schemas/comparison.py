@@ -5,8 +5,6 @@ contains itself counts as compatible until its verdict is known. The rules are g
 chain of references needs no deep stack.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Generator, Hashable
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads the JSON of a key or a value without changing a digit. All formats share these rules."""
 
-from __future__ import annotations
-
 import json
 import math
 import struct

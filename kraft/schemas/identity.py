@@ -1,7 +1,5 @@
 """The GUID of a schema. Two schemas are the same if their GUIDs are equal."""
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Reads JSON within limits, and prints JSON as Java's Jackson does. A GUID depends on each character."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

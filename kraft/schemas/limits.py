@@ -1,7 +1,5 @@
 """Limits on schemas, and on the work that a schema causes. Work is counted, so all machines agree."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.schemas.schema import InvalidSchemaError

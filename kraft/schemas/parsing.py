@@ -1,7 +1,5 @@
 """Parses a schema of any format. A format is imported at its first use."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

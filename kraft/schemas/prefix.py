@@ -3,8 +3,6 @@
 A header may have the prefix instead, usually as the byte 1 and the schema's GUID.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 from uuid import UUID
 

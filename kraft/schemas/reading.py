@@ -1,7 +1,5 @@
 """Decodes values to the JSON of Confluent's tools. Each format imports its library at its first use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What all formats of schemas have in common."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from enum import StrEnum
 from typing import Self

@@ -1,7 +1,5 @@
 """Encodes JSON documents with a schema of any format. Each format imports its library at its first use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

@@ -6,8 +6,6 @@ alias. Where the two differ, a model could not read its own records. A model wit
 Any other model is stored under keys that it reads.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Bounds the time for which a closing reader, or a clean-up, waits for its brokers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -4,8 +4,6 @@ With `round_trip=True`, pydantic writes what a model can read, but omits compute
 `extra="forbid"` would refuse such a field, and one with `extra="allow"` would keep a stale copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads and changes the configuration of a topic, a broker or a group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress

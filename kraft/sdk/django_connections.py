@@ -10,8 +10,6 @@ a record could spend each of its retries on another thread's broken connection.
 The module never imports Django, and does nothing in a program without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

@@ -1,7 +1,5 @@
 """The SDK's exceptions. Each is a KafkaError whose message says what failed and what to do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """`send_soon(on_failure=...)`: calls a function when its record has failed."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 from collections.abc import Callable

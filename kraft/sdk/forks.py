@@ -7,8 +7,6 @@ So the child of a worker begins as a new program does: each handled signal has i
 rule covers all threads, because `multiprocessing.Pool` also forks on a thread of its own.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

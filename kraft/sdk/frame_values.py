@@ -1,7 +1,5 @@
 """Turns the values in the rows of a data frame into Python's types, without importing numpy or pandas."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

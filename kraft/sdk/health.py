@@ -1,7 +1,5 @@
 """Tells whether a client can do its work, for a readiness probe."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, Protocol

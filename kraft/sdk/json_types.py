@@ -4,8 +4,6 @@ Python does not check fields on assignment. Encoding therefore decodes its own o
 if a reader with the same type gets the same value.
 """
 
-from __future__ import annotations
-
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, get_args, is_typeddict

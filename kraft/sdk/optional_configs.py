@@ -1,7 +1,5 @@
 """Creates the SDK's own topics on clusters that restrict topic configs, as hosted Kafka services do."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reports a repeated failure: at its beginning, once a minute, and at its end."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Outgoing records: checks of their arguments, their encoded forms, and their position in the log."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Mapping, Sequence

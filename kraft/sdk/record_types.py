@@ -1,7 +1,5 @@
 """Describes classes with fields: dataclasses, msgspec structs, pydantic models and their unions."""
 
-from __future__ import annotations
-
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 

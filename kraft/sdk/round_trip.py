@@ -4,8 +4,6 @@ A value may change its Python type: a tuple arrives as a list, and a UUID in an 
 A field that the model excludes, or writes with a serializer of its own, is the application's affair.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import struct

@@ -1,7 +1,5 @@
 """Turns the values of `send_many` into runs, so that an async iterable is sent in bulk too."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 

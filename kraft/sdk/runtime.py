@@ -1,7 +1,5 @@
 """A client's lifecycle: its connections, its producer, and the event loop and process that own them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

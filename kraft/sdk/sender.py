@@ -9,8 +9,6 @@ were sent anew. Records that do not fit there fail with INCONSISTENT_CLUSTER_ID:
 the new topic lacks, and those of a topic whose serializers have written a schema id of the former cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

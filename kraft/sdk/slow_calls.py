@@ -1,7 +1,5 @@
 """Names the calls of a handler that seem to hang, in the log and in the client's health."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -4,8 +4,6 @@ pydantic leaves a model with its own `__init__` to that method, and the `__init_
 nothing: a Decimal would arrive as text. Only `model_validate` applies the declared types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ The tag's field is a field that every class declares as a `Literal` with values 
 field is `type`, and a class without that field gets its name as tag: `{"type":"Paid","cents":1250}`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """`send(timeout=...)`: ends a call in time, and tells whether its record may still be stored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

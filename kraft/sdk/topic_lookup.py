@@ -1,7 +1,5 @@
 """Finds the number of a topic's partitions, and tells a missing topic from a topic that is being created."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Runs an application's blocking functions outside the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

@@ -1,7 +1,5 @@
 """The pauses between the attempts of work that keeps failing."""
 
-from __future__ import annotations
-
 
 class Backoff:
     """Pauses that double from `first` up to `longest` seconds."""

@@ -1,7 +1,5 @@
 """Binds the sockets of one listener, for clients or for nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

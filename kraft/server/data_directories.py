@@ -9,8 +9,6 @@ stores a cluster id, that id is used.
 A node starts without a failed log directory if its other directories have the level for that.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Finds the controllers through `controller.quorum.bootstrap.servers`, before a node's roles start."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

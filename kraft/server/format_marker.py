@@ -1,7 +1,5 @@
 """Marks a node's directories with the cluster's level, so that older releases refuse them at their start."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

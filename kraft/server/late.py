@@ -1,7 +1,5 @@
 """Builds a rarely used part of a node at its first use, so that other nodes do not import its code."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Callable

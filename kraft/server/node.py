@@ -1,7 +1,5 @@
 """The composition root: builds a node from its configuration. Only this file knows every package."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

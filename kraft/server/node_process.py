@@ -1,7 +1,5 @@
 """Runs a node as a process: its log, signals, event loop and exit status."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

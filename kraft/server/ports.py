@@ -1,7 +1,5 @@
 """Binds all ports of a node, and checks that the advertised addresses lead to them."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tells probes and systemd whether a node is in sync, and whether another node may restart."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import chain, islice

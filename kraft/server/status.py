@@ -1,7 +1,5 @@
 """A node's HTTP routes for operators: `/health` for probes, `/status` as JSON, `/metrics` for Prometheus."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ A log handler's lock is a gevent lock. If a greenlet waits for such a lock while
 lock, the greenlet may never wake. A handler's sockets also belong to one thread.
 """
 
-from __future__ import annotations
-
 import contextvars
 import logging
 from collections import deque

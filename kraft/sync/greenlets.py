@@ -5,8 +5,6 @@ queries, and a second loop cannot start. So the loop gets a thread of the operat
 handlers stay greenlets. gevent's own locks and queues must not be shared between the two.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import deque

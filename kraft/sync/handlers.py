@@ -1,7 +1,5 @@
 """Runs a blocking handler under one of the asynchronous `handle` methods."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

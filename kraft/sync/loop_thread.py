@@ -6,8 +6,6 @@ do. Inside the loop, that exception would end the task that all senders of a par
 swallow it. Python cannot defer handlers, and replacing them for each call removes those that C code has set.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import copy

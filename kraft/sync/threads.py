@@ -1,7 +1,5 @@
 """The threads, locks and queues of a synchronous client. `greenlets` has their counterparts for gevent."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import sys

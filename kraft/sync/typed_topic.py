@@ -1,7 +1,5 @@
 """A synchronous topic's name and types."""
 
-from __future__ import annotations
-
 from kraft.sdk.topic import AsyncTopic
 
 

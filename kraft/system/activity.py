@@ -1,7 +1,5 @@
 """Tells whether other processes work or sleep. Only Linux's /proc shows that."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Finds and calls programs as a shell on Windows does, where `npm` and `gradlew` are batch files."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Notifies the event loop when a child process exits: by a pidfd (Linux 5.3), or else from a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 `posix_processes` and `windows_processes` implement the same names. The former documents them.
 """
 
-from __future__ import annotations
-
 import sys
 
 if sys.platform == "win32":

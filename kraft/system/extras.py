@@ -1,7 +1,5 @@
 """Says how to get one of the package's extras where this process runs."""
 
-from __future__ import annotations
-
 import os
 
 

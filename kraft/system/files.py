@@ -1,7 +1,5 @@
 """Locks, syncs, replaces and protects files. Functions raise OSError."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

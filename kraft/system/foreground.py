@@ -4,8 +4,6 @@ The command shares this process's streams, terminal and process group. So it rea
 and Ctrl-Z reach it directly. A signal that was sent to this process alone is passed on.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Hooks around `os.fork`. Windows has no forks, so the hooks never run there."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -4,8 +4,6 @@ On a mostly idle node, the CPU caches are cold when a request arrives. Page look
 request's time. Huge pages save 10 to 20 % of its CPU. Source: madvise(2), MADV_COLLAPSE.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Windows' default loop cannot watch a socket. Its selector loop can, but watches 
 handles no signals. `EventLoop` adds more sockets and signals, and threads read the pipes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

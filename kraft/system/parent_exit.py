@@ -1,7 +1,5 @@
 """Ends this process when its parent ends, even if the parent is killed."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

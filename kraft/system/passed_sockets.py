@@ -4,8 +4,6 @@ macOS empties and shuts down a passed socket if its sender closes it before the 
 `unp_gc` in XNU). So `children.receive_socket` sends a receipt of one byte, and the sender waits for that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """The functions of `kraft.system.children` on Linux and macOS."""
 
-from __future__ import annotations
-
 import sys
 
 assert sys.platform != "win32"

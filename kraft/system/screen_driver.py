@@ -1,7 +1,5 @@
 """Textual's driver for this system's terminal, which `kraft top` uses."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

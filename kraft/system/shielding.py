@@ -1,7 +1,5 @@
 """Awaits a future without passing a cancellation on to it."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -1,7 +1,5 @@
 """The signals that stop a node, a development cluster or a command."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Options, pairs and error texts of sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

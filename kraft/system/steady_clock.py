@@ -1,7 +1,5 @@
 """A monotonic clock that goes on while an application's tests freeze the time."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from time import monotonic

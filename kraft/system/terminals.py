@@ -1,7 +1,5 @@
 """The standard streams: their encoding, a keyboard without echo, and a pipe that has lost its reader."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import locale

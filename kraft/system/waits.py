@@ -1,7 +1,5 @@
 """Blocking waits that Ctrl-C can end. On Windows, a signal interrupts neither a lock nor `select`."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import sys

@@ -1,7 +1,5 @@
 """Keeps a file private on Windows, where a file's mode keeps no secret."""
 
-from __future__ import annotations
-
 import sys
 
 assert sys.platform == "win32"

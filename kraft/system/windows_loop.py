@@ -1,7 +1,5 @@
 """The `EventLoop` of `kraft.system.loops` on Windows."""
 
-from __future__ import annotations
-
 import sys
 
 assert sys.platform == "win32"

@@ -8,8 +8,6 @@
   after its id, and then raises the signal itself.
 """
 
-from __future__ import annotations
-
 import sys
 
 assert sys.platform == "win32"

@@ -1,7 +1,5 @@
 """A client that polls a cluster until it reaches a given state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection

@@ -1,7 +1,5 @@
 """Makes records, tasks and batches for the unit tests of handlers, without a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

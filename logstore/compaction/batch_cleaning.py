@@ -9,8 +9,6 @@
 - A batch whose records cannot be decoded stays whole. Its keys are unknown, so all later tombstones stay too.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from functools import partial
 from typing import NamedTuple, assert_never

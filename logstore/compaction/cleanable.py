@@ -3,8 +3,6 @@
 Source: Kafka's `LogCleanerManager.cleanableOffsets` and `Cleaner.groupSegmentsBySize`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads closed segments and writes their replacement, a chunk at a time."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, read_header
 from logstore.disk.files import ABORTED_INDEX, CLEANED, LOG, path_of, sync_file, write_whole

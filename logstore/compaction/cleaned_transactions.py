@@ -5,8 +5,6 @@ readers would see that batch as undecided, or as part of another transaction. So
 `CleanedTransactionMetadata` of Kafka's `LogCleaner`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from operator import attrgetter
 from typing import NamedTuple

@@ -11,8 +11,6 @@ missing segment, and every replica finds the same epoch starts in them.
 If retention deletes segments meanwhile, the cleaning continues with the rest. Source: Kafka's `LogCleaner`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 from typing import NamedTuple

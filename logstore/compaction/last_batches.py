@@ -5,8 +5,6 @@ end decides: each producer keeps its last batch there, or its last marker if its
 `UnifiedLog.lastRecordsOfActiveProducers`, which takes the state at the log's end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kafkawire.records import BatchHeader

@@ -7,8 +7,6 @@ The offset is the name of an empty file, `<offset>.purged`. A rename changes the
 file has no bytes that could rot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from logstore.disk.files import PURGED, offset_in_name, path_of

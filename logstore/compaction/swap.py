@@ -9,8 +9,6 @@ loss is assumed to keep a prefix of the renames, as journalling file systems do.
 `LocalLog.replaceSegments` and Kafka's `LogLoader`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

@@ -4,8 +4,6 @@ A group's limits also bind the groups below it, so each function looks at all an
 a container, the top of the hierarchy is usually the container's own group. Source: cgroups(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator

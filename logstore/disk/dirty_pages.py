@@ -5,8 +5,6 @@ its dirty threshold. A cgroup with a memory limit gets the same share of its own
 `balance_dirty_pages` and `domain_dirty_limits` in mm/page-writeback.c.
 """
 
-from __future__ import annotations
-
 import mmap
 import re
 from collections.abc import Iterator

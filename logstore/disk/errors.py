@@ -1,7 +1,5 @@
 """The errors of the ports to a disk and to its cache. `logstore.disk.storage` offers them too."""
 
-from __future__ import annotations
-
 import errno
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Tells the failure of a disk from errors that a healthy disk gives too."""
 
-from __future__ import annotations
-
 import errno
 from typing import Final
 

@@ -5,8 +5,6 @@ A log is a directory. Its segments are named after their first offset in twenty 
 `org.apache.kafka.storage.internals.log.LogFileUtils`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 

@@ -5,8 +5,6 @@ File contents survive only if synced. Of later writes and truncations, `crash` k
 may end inside a write, or random 512-byte sectors. `kill` models a killed process, which loses nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from enum import Enum, auto

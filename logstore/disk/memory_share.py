@@ -5,8 +5,6 @@ all budgets shrink in proportion to the rest. Their sum then leaves room for the
 which count against the limit too. Nothing shrinks until a node's process calls `share_limit`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 FULL_MEMORY: Final = 2 << 30

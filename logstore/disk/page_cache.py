@@ -5,8 +5,6 @@ copies the bytes, and starts disk reads in the caller's time. cachestat(2) count
 read. A file system with a cache of its own, such as ZFS, always counts as cold.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import mmap

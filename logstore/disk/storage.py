@@ -4,8 +4,6 @@
 shell runs `File.sync` in a thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence

@@ -10,8 +10,6 @@ Such a producer is among the last that wrote to the log. So the last SPARED_PROD
 timestamps stay for GRACE_MS.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from logstore.config import LogConfig

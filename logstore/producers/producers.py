@@ -5,8 +5,6 @@ epoch, its last five batches, and the start of its open transaction. The state i
 the later batch headers.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

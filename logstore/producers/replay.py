@@ -1,7 +1,5 @@
 """Derives producer state from batches, in the same way for an append, a replay and a recovery."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 

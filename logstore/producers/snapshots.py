@@ -11,8 +11,6 @@ copy* of the snapshot at the local start of a tiered log.
 Source: Kafka's `ProducerStateManager` (`ProducerSnapshot.json`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """A producer's whole state as a plain value. A snapshot, in Kafka's format, has only its last batch."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from logstore.producers.producers import ProducerState, RememberedBatch

@@ -10,8 +10,6 @@ version 2 transactions that sequence is always 0. Source: Kafka's `VerificationG
 `VerificationStateEntry`.
 """
 
-from __future__ import annotations
-
 NO_SEQUENCE = -1
 
 

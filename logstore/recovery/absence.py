@@ -12,8 +12,6 @@ The batches decide whether anything is missing. An outdated manifest therefore c
 segment's last headers.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from itertools import pairwise

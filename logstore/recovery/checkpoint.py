@@ -5,8 +5,6 @@ it is never synced, and may be missing or outdated. It has checksums of the segm
 appended, by which a recovery finds out whether the state still applies (see `logstore.recovery.resuming`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from functools import partial

@@ -9,8 +9,6 @@ A read that begins at a batch, and whose batches agree with their entries, needs
 In any other case a walk through the segment decides (see `logstore.segments.walk`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable
 

@@ -16,8 +16,6 @@ intact, but no later sync would write it (Rebello et al., ATC'20). Source: Kafka
 `LogSegment.recover`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple

@@ -9,8 +9,6 @@ second segment has the tombstone of `a`. The source has dropped both. With the s
 log would say a=1 for ever. `replace_compacted` therefore takes all compacted segments from one source.
 """
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_left
 from collections import deque

@@ -5,8 +5,6 @@ checksum also covers their offsets and leader epochs. Batches without such a che
 After any doubt the checkpoint is ignored, so only the full recovery ever judges damage.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 A hole hides headers. The result then says so, and bars the log (see `Log.is_barred`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

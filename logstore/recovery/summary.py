@@ -11,8 +11,6 @@ be able to repair that batch. A summary only saves time: the log's own files alw
 4. `restore` compares the stamps. After any difference the log is opened in the usual way.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -3,8 +3,6 @@
 The log gets the same offsets, batches and leader epochs on each replica, so replicas copy nothing afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

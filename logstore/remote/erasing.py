@@ -4,8 +4,6 @@ DeleteRecords may put the log start anywhere, even inside a batch. Nobody can re
 start, but their bytes stay in the remote segment until it is rewritten.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer

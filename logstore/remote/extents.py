@@ -3,8 +3,6 @@
 Whatever refers to bytes in the bucket holds their checksum. So a catalog vouches for all that it reaches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 
 import msgspec

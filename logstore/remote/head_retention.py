@@ -7,8 +7,6 @@ The remote segments form a tree of index pages. The walk asks a rule about a who
 page only if some of its segments stay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@
 3. `offload` removes the segments. It answers Busy while the manifest records their removal.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import NamedTuple

@@ -8,8 +8,6 @@ number of times that an entry is uploaded, grow with the logarithm of the number
 idle producers and one new producer in each round, a round uploads a few entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """One partition's log in the bucket, as a catalog has it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A catalog has only the roots, so its size grows with the logarithm of the data. Index pages never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Final

@@ -8,8 +8,6 @@ A wrong entry would show aborted records or hide committed records. So `.txncrc`
 as uint32, and recovery rebuilds an index whose checksum differs or is missing.
 """
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_left
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ of the cache. A trail ends where the file was cached before, so the pages that r
 stay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Final, NamedTuple, Protocol

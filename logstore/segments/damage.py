@@ -1,7 +1,5 @@
 """The damaged ranges of a segment."""
 
-from __future__ import annotations
-
 from bisect import insort
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Delays the removal of deleted segments, since a fetch may still be sending their files."""
 
-from __future__ import annotations
-
 from logstore.disk.files import (
     DELETED,
     ENTRIES,

@@ -14,8 +14,6 @@ seeded with the topic id, the partition, the segment's base offset and the slot'
 The entries ascend by position. Any of them may be missing or invalid.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -9,8 +9,6 @@ relative to the segment's base offset and stored big-endian:
 Sources: `org.apache.kafka.storage.internals.log.OffsetIndex` and `TimeIndex`.
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from bisect import bisect_left, bisect_right

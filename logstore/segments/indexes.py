@@ -1,7 +1,5 @@
 """Maintains a segment's indexes during appends, and saves, loads and rebuilds them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from struct import Struct

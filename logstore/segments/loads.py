@@ -11,8 +11,6 @@ equal loads, the attempt therefore waits for the disk, so every read makes progr
 read waits for the disk, as in a recovery. But no read ever blocks its thread for the bucket.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 

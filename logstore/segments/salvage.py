@@ -1,7 +1,5 @@
 """Searches a segment with a corrupt batch, whose length field cannot be trusted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from struct import Struct

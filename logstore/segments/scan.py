@@ -1,7 +1,5 @@
 """Scans a segment file batch by batch: headers only, or with every checksum verified."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from struct import Struct

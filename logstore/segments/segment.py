@@ -5,8 +5,6 @@ indexes stay in memory and are saved when it is sealed. A closed segment's index
 checked against the log, and rebuilt on a mismatch. Lookups pass over the known damage.
 """
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence

@@ -15,8 +15,6 @@ overwrite or a truncation, a copy takes its name in the log. Appends need no che
 the active one only by its creation, by a truncation, or when the log is opened.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The ordered segments of one log: lookup, rolling and deletion."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Byte ranges of segment files. Reads return slices, so that a shell can use `sendfile`."""
 
-from __future__ import annotations
-
 import builtins
 import contextlib
 from functools import partial

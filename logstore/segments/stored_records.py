@@ -1,7 +1,5 @@
 """Walks the records of a stored batch in steps: a few kilobytes may decompress to a hundred megabytes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kafkawire.aliases import Buffer

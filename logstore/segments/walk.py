@@ -7,8 +7,6 @@ offset and the same leader epoch. `_Walk._may_rise` has the exceptions.
 A walk yields what it finds, and between those findings the steps of its reads (see `logstore.steps`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable, Generator, Iterator

@@ -1,7 +1,5 @@
 """The system's calls for the page cache. `logstore.disk.page_cache` says why these calls were chosen."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

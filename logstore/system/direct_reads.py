@@ -1,7 +1,5 @@
 """Opens a file a second time, for reads that bypass the page cache."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

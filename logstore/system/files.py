@@ -1,7 +1,5 @@
 """Positioned reads and writes, syncs and sizes of files. All functions raise OSError."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Finds the functions of the C library that Python's `os` lacks."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from typing import Any

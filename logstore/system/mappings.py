@@ -5,8 +5,6 @@ memory, as a descriptor does. Linux reports a failed write to the next sync, als
 opened later, but only while it has the inode in memory. Source: errseq_t, since 4.17.
 """
 
-from __future__ import annotations
-
 import ctypes
 import weakref
 from typing import Final

@@ -3,8 +3,6 @@
 Thousands of `fdatasync` calls each wait for the journal and for the drive's cache. Source: syncfs(2).
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

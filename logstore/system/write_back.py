@@ -4,8 +4,6 @@ A single sync of a large file blocks until all of it is written. Flushing in ran
 makes progress. Source: sync_file_range(2).
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -14,8 +14,6 @@ Sizes change while clients write. So differences below TOLERANCE are left alone,
 to ROOMY, and a replica does not return to a broker that it has lately left.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from heapq import nlargest

@@ -4,8 +4,6 @@ A census counts all partitions once, in steps. From then on it counts only the p
 reported size has changed. So a decision costs as much as the changes, and the moves that it plans.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain, filterfalse

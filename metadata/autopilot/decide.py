@@ -8,8 +8,6 @@
 With the autopilot off, the plan serves only drains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

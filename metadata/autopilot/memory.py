@@ -5,8 +5,6 @@ brokers in the metadata, and the other controllers only in its own terms. The ti
 controller is active, because no broker can return then.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from math import inf

@@ -1,7 +1,5 @@
 """The reasons why the autopilot leaves something undone, each with its sentence."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 

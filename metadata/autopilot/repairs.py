@@ -4,8 +4,6 @@ Each move takes a replica off a leaving broker, or adds missing replicas. No mov
 So the repairs end. The partitions with the fewest in-sync replicas go first.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice

@@ -1,7 +1,5 @@
 """Describes the autopilot's work for operators: what it does, why, and what it would do next."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

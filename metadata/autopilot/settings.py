@@ -1,7 +1,5 @@
 """The autopilot's settings, and the shape to which it lets topics grow."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The input of a decision. It holds no time: `memory.py` has turned all durations into sets of nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from uuid import UUID
 

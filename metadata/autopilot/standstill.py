@@ -4,8 +4,6 @@ Some clusters never come into shape: a single broker cannot give its topics thre
 different sizes stay uneven. A search then looks at each partition concerned, in vain.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from metadata.autopilot.obstacles import Obstacle

@@ -1,7 +1,5 @@
 """The working state of one decision: the load of each broker, as it will be after all planned moves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

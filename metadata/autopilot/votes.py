@@ -9,8 +9,6 @@ A learner gets a vote when it has been up for `autopilot.stabilization.ms`. A cl
 and has no topic of its users, adds voters at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

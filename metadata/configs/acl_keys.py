@@ -1,7 +1,5 @@
 """Node keys for ACLs and the audit log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

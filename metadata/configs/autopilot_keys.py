@@ -1,7 +1,5 @@
 """The autopilot's keys. Each has one value for the whole cluster."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting

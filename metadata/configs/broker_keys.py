@@ -1,7 +1,5 @@
 """The configuration keys of brokers: Kafka's names and defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final

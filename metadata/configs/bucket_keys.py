@@ -1,7 +1,5 @@
 """The configuration keys of the bucket and of backups."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Keys of client metrics subscriptions (KIP-714)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

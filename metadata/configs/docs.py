@@ -1,7 +1,5 @@
 """The documentation page of the configuration keys, rendered from their table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

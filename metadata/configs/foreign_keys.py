@@ -3,8 +3,6 @@
 The tables of Kafka's other keys are loaded on first use. Most nodes never need them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """The configuration keys for groups: node-wide keys, and per-group overrides (KIP-848)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The topic keys of Iceberg tables. Kafka has none of them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.types import LONG_MAX, Between, ConfigKey, ConfigType

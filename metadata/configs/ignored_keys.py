@@ -3,8 +3,6 @@
 A key belongs here only if no user would miss its effect. The other keys are in `unsupported_keys`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.types import INT_MAX, LONG_MAX, ConfigType, KafkaKey

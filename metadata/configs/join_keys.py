@@ -1,7 +1,5 @@
 """The keys with which a deployment declares its identity. They apply to nodes with `--init` or `--join`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import node_setting

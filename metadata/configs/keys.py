@@ -4,8 +4,6 @@ A topic key is resolved in this order: topic override, dynamic broker config, dy
 config, default. The layers below the topic use broker keys, such as `log.retention.ms` for `retention.ms`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import islice
 from types import MappingProxyType

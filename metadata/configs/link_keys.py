@@ -1,7 +1,5 @@
 """The keys that secure the links between nodes, and that keep secrets out of a node's file."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import node_setting

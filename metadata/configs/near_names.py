@@ -4,8 +4,6 @@ Names are compared by their pairs of letters. difflib is too slow here: the cont
 while it validates thousands of topics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from itertools import pairwise

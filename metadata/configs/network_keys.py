@@ -1,7 +1,5 @@
 """Broker keys for client connections."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Final
 

@@ -4,8 +4,6 @@ Names are Kafka's unless the description says otherwise. The description also gi
 differs.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.types import (

@@ -1,7 +1,5 @@
 """Keys for the windows in which client quotas are measured."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting, controller_setting

@@ -1,7 +1,5 @@
 """The configuration keys of reads from the bucket."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting

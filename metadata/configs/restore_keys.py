@@ -1,7 +1,5 @@
 """The configuration keys with which a new cluster begins as a backup."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import broker_setting

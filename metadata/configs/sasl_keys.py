@@ -1,7 +1,5 @@
 """Broker keys for logins: SASL, Kerberos, OAuth and delegation tokens."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import node_setting

@@ -1,7 +1,5 @@
 """The configuration keys of share groups (KIP-932), their coordinator and their dead letters (KIP-1191)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

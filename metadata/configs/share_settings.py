@@ -1,7 +1,5 @@
 """The effective settings of a share group."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Literal
 

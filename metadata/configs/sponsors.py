@@ -4,8 +4,6 @@ Brokers deal with the dead letters by the sponsor's rights. The sponsor is store
 under a key that no client can set or describe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The URLs of buckets. Two spellings of one place have the same normal form."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote

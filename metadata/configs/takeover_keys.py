@@ -1,7 +1,5 @@
 """The configuration keys with which a cluster begins on the log directories of Apache Kafka."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.node_keys import node_setting

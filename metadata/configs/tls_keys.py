@@ -1,7 +1,5 @@
 """Node keys for TLS. Each key also exists for one listener, as `listener.name.<listener>.<key>`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The configuration keys of topics: Kafka's names, defaults and limits (`TopicConfig`, `LogConfig`)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.types import (

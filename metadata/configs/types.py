@@ -1,7 +1,5 @@
 """Defines a configuration key: its type, limits, scope and parsing."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum, Flag, IntEnum, auto
 from ipaddress import ip_network

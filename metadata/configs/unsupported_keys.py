@@ -3,8 +3,6 @@
 Each key is accepted at the value given here, or empty: these values ask for nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.configs.types import LONG_MAX, ConfigType, KafkaKey

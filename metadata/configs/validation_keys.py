@@ -1,7 +1,5 @@
 """The topic keys that make a leader validate the schema ids of records, with Confluent's names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Brokers: registration, heartbeats, fencing, controlled shutdown (KIP-631, KIP-841, KIP-966)."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from typing import Final, assert_never
 

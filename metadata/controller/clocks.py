@@ -7,8 +7,6 @@ Registrations and heartbeats state their sender's clock. Each machine has one vo
 machine with a broker, so its clock counts only on a side that has no other broker.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError

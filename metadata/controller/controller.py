@@ -5,8 +5,6 @@ applied. The caller applies a decision's records before requesting the next deci
 only liveness state, which is discarded when it loses the quorum leadership.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, assert_never

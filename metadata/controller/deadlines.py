@@ -1,7 +1,5 @@
 """Finds the earliest of many deadlines that are usually postponed, such as the ends of sessions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from heapq import heappop, heappush, heapreplace
 from math import inf

@@ -1,7 +1,5 @@
 """The input and result types shared by the parts of the controller."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, Protocol

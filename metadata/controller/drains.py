@@ -1,7 +1,5 @@
 """Begins and undoes the drain of a broker. The autopilot moves the replicas, even while it is off."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 For tests and simulations that need metadata but not its replication.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from metadata.controller.commands.all_commands import Command, Reply, Tick

@@ -4,8 +4,6 @@ The rules judge changes, not states: what an earlier release has stored must nev
 The tests also check whole images, which would take too long here (`metadata.invariants`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple

@@ -5,8 +5,6 @@ returns with an empty disk. An IP address may have been recycled, so the id of a
 partition goes only to a node that asks for it. The id of an unregistered broker is never given out again.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from itertools import count
 from typing import Final

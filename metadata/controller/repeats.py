@@ -16,8 +16,6 @@ The rule: *a result is committed with the records that bring it about, and a com
 A reply lists its items' results in its first field. A command of several steps yields `Progress`.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ A controller failover discards all sessions. The new controller gives each unfen
 make contact.
 """
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

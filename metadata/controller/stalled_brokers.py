@@ -1,7 +1,5 @@
 """Decides whether a broker whose disk hangs may hand over its work for a while."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 
 from metadata.controller.decision import View

@@ -8,8 +8,6 @@ stop the writes to a partition with fewer replicas than `min.insync.replicas`. T
 lowered to the value in effect. It rises as new replicas catch up, and is restored when the moves have ended.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import assert_never
 from uuid import UUID

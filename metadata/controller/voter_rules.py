@@ -3,8 +3,6 @@
 The quorum itself refuses unsafe changes. The errors are those of Kafka's requests (KIP-853, KIP-1312).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Measures what clients use, and computes how long they must wait. Times are monotonic seconds."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from typing import Final, NamedTuple

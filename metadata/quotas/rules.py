@@ -1,7 +1,5 @@
 """Finds the stored quota that applies to a client, and the clients that share the quota (KIP-55, KIP-612)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from hashlib import blake2b

@@ -5,8 +5,6 @@ The two can look exactly alike. So the catalog may add records to a partition, b
 this cluster's retention would keep.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from logstore.remote.extents import Reading

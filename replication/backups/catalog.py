@@ -10,8 +10,6 @@ number, and to the objects of a topic that is being restored. So if a catalog la
 catalog needs that object.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator, Mapping
 from struct import Struct

@@ -1,7 +1,5 @@
 """Chooses the catalog of a restore from a listing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta

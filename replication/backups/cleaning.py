@@ -4,8 +4,6 @@ A restore ends the log at a snapshot point, and aborts the transactions that are
 replace an older record only when the bucket has that record, and the marker of its transaction.
 """
 
-from __future__ import annotations
-
 from replication.missed_purges import purge_limit
 from replication.partition import LocalReplica
 from replication.tiers.limits import uploaded_end

@@ -12,8 +12,6 @@ topics in turn. Suppose that `orders` is deleted after catalog 7, and created ag
 No topic's name has a slash. So 0.10.0, which looks up only plain names, passes the other keys on unread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Both byte strings are split into chunks at places that depend only on the conten
 So an insertion changes the chunks around that place, and the later chunks are found again in the base.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

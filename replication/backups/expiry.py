@@ -9,8 +9,6 @@ in `BucketRecord.revivals`, and expiry reads these catalogs too. It also reads e
 have been committed: see `lineage.without_successor`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 

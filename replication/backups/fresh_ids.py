@@ -5,8 +5,6 @@ the last ids of these clusters. So the ids follow the date, faster than a cluste
 skip past the known ones, for a clock that is behind and for imported schema ids.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from metadata.image import SCHEMAS, MetadataImage

@@ -5,8 +5,6 @@ kept point and each release as well. A point is kept if either source has it, un
 So neither a lost object nor metadata that go back to an older state can release a point.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Mapping, Sequence
 from datetime import UTC, datetime, timedelta

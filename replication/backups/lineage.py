@@ -7,8 +7,6 @@ A copy that was idle may use numbers that the other copy has expired. Then the t
 since a cluster's times never go back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final

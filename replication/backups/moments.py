@@ -9,8 +9,6 @@ So the high watermarks of one moment are a state that a power loss could have le
 4. A later image from the quorum shows whether a broker without a hold could have led a partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import Enum
 from typing import NamedTuple

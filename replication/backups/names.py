@@ -4,8 +4,6 @@ Each name has a token that is never used again, so no object is overwritten. Eac
 of the first catalog that may refer to the object.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

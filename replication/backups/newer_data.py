@@ -3,8 +3,6 @@
 Records are counted by offsets. So transaction markers and compacted records count too.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.private.backups import NewerData, RestorePoint

@@ -1,7 +1,5 @@
 """One partition's share of a snapshot point, and the result of its upload."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from logstore.remote.remote_log import RemoteLog

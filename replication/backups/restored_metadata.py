@@ -1,7 +1,5 @@
 """Selects the metadata that a restore takes over: all that does not belong to the old machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

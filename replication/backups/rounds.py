@@ -1,7 +1,5 @@
 """The rules by which the backup coordinator turns a snapshot point into a catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID

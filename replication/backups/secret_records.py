@@ -1,7 +1,5 @@
 """Separates the metadata that a bucket may show from the secrets. Whatever is not listed here is a secret."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

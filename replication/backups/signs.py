@@ -15,8 +15,6 @@ finds that sign, sees no further one for 30 minutes, and then deletes again. A c
 sees a new one every 10 minutes, and never deletes.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ that one snapshot has dropped is dead for all later snapshots, and the version i
 says what all later restore points, and the table itself, may still need.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 

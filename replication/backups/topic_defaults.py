@@ -3,8 +3,6 @@
 A node with the usual seven days would otherwise delete the records that `log.retention.ms=-1` had kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigSource, resolve

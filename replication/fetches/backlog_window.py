@@ -8,8 +8,6 @@ than the fastest reply did, as in LEDBAT (RFC 6817). A link with a high latency 
 with a low bandwidth has one or two replies in flight.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ Records follow the reply as raw bytes, partition by partition, so they are copie
 without decoding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from struct import error as StructError  # noqa: N812 - an exception class

@@ -1,7 +1,5 @@
 """The follower's side of replica fetches: everything that this broker copies from one leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import islice
 from math import inf

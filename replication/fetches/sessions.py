@@ -14,8 +14,6 @@ A notified partition waits in one of three queues. Suppose that its high waterma
                                                                    the fetch's wait
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import chain, islice

@@ -9,8 +9,6 @@ leaves nothing to discard. Each discarded byte adds REPAYMENT bytes to the debt,
 one. Whatever the pattern of slow writes, about 1 / REPAYMENT of the records are thus sent twice at most.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.aliases import TopicIdPartition

@@ -14,8 +14,6 @@ So that offsets and throttled records are not late either, the long wait holds o
 settled. Otherwise the leader replies within its own `replica.fetch.wait.max.ms`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
 from typing import Final

@@ -4,8 +4,6 @@ A broker has one budget as a leader and one as a follower. A fetch may overdraw 
 replicas then pause until the debt is paid. In-sync replicas are neither paused nor charged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

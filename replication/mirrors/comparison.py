@@ -1,7 +1,5 @@
 """Compares a copy's batches with the source's. A checksum covers all but the offset and leader epoch."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The holds on each replica of a mirrored or promoted topic (see `replication.holds`)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from logstore.log import Origin

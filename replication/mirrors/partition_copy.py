@@ -11,8 +11,6 @@
 A problem stops the copy, and changes no record. The copy tries again, unless the problem is LASTING.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from itertools import islice

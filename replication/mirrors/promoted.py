@@ -23,8 +23,6 @@ later leader whose log has not reached that epoch truncates its log there, as a 
 that left a transaction open, the log would lack both the source's marker and the promotion's, so it stays.
 """
 
-from __future__ import annotations
-
 from logstore.log import Log
 from logstore.producers.producers import NO_EPOCH, ProducerStates
 from metadata.records import MirroredTopicRecord

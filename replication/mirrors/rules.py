@@ -1,7 +1,5 @@
 """The rules that every replica of a mirrored topic obeys."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorState
 from logstore.log import Log

@@ -11,8 +11,6 @@ producer ids from 0 then adds a last marker, which makes every release forget th
 The markers have the promotion's timestamp. By that time a later leader knows them, and adds only the rest.
 """
 
-from __future__ import annotations
-
 from typing import TypeGuard
 
 from kafkawire.records import BatchHeader, ControlType, build_control_batch, stamp

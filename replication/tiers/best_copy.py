@@ -4,8 +4,6 @@ An upload makes the bucket follow the leader. So a replica that may lack committ
 first, without a role. If the bucket is ahead, the candidate begins at the remote end, and leads from there.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final, NamedTuple
 

@@ -8,8 +8,6 @@ Kafka's follower reads epochs and producers from the store. Here they come from 
 match the leader's history after any election, and a follower gets in sync while the store is unavailable.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple

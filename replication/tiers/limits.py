@@ -1,7 +1,5 @@
 """The offsets below which a replica may leave its records to the bucket, and their holds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from logstore.log import Log

@@ -1,7 +1,5 @@
 """Clusters of three brokers that all tests share, so each test needs its own topics and groups."""
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from collections.abc import AsyncIterator, Iterator

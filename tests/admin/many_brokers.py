@@ -1,7 +1,5 @@
 """The survey of a cluster that is too large to run in a test: 50 brokers in three racks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kraft.admin.operations.cluster.survey import Survey

@@ -1,7 +1,5 @@
 """A cluster with TLS, SCRAM, PLAIN, OAUTHBEARER and ACLs: one controller and one broker."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

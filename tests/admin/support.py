@@ -1,7 +1,5 @@
 """Runs commands inside the test's process, and waits for conditions."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Text that a client has chosen stays text in every output."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

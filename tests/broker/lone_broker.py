@@ -1,7 +1,5 @@
 """A broker that is assembled, and not started."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from uuid import UUID

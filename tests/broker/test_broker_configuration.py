@@ -1,7 +1,5 @@
 """Resolving topic and broker configs, including dynamic configs, and how often they are resolved."""
 
-from __future__ import annotations
-
 from typing import Any
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The default budgets of a broker in a container with a limit of memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The broker's list of parts."""
 
-from __future__ import annotations
-
 from kraft.process.clock import SystemClock
 from kraft.server.broker.bucket.bucket import PEER_CALLS
 from kraft.server.broker.client_service import ClientService

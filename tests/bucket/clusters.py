@@ -1,7 +1,5 @@
 """Forked clusters whose bucket is a folder."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs simulations in other processes."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import subprocess

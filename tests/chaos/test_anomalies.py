@@ -1,7 +1,5 @@
 """The smallest history for each anomaly, next to a nearly identical valid history."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.judge.anomalies import Anomaly, Checker, Judgement, check

@@ -1,7 +1,5 @@
 """Histories from a log model are judged clean; a planted anomaly is found, and no other."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """With a thread for appends, no kind of writer is left on a broker's event loop."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster.plan import Plan

@@ -1,7 +1,5 @@
 """Simulated clusters with a bucket."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster

@@ -1,7 +1,5 @@
 """No flipped bit, and no pair of damages, costs an acknowledged record or keeps a replica out of sync."""
 
-from __future__ import annotations
-
 import gc
 import os
 import random

@@ -1,7 +1,5 @@
 """Scripted histories of a whole cluster, and the command that runs them."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import signal

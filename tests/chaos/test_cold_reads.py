@@ -1,7 +1,5 @@
 """No reader of a running broker waits for the disk on the event loop."""
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A coordinator acts neither on state that may be outdated, nor on a date that may be wrong."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """No acknowledged record with an intact copy is lost, and writes resume."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster.simulation import ClusterResult

@@ -1,7 +1,5 @@
 """The brokers' clocks differ by more than `message.timestamp.after.max.ms`."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster import scenarios

@@ -1,7 +1,5 @@
 """A leader that wakes up after its successor has finished the records. Random histories rarely get there."""
 
-from __future__ import annotations
-
 import contextlib
 from uuid import UUID
 

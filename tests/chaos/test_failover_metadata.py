@@ -1,7 +1,5 @@
 """Metadata responses during an election. The wait for a successor is short, so the time is virtual."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.applications.history import ApplicationHistory

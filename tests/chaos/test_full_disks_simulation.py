@@ -1,7 +1,5 @@
 """Histories in which disks fill up while nodes are killed and restarted."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster.plan import Plan

@@ -1,7 +1,5 @@
 """A value identifies its record and reveals corruption."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

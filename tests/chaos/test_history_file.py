@@ -1,7 +1,5 @@
 """History files: round trips, and errors for invalid files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The judge of compacted topics."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.judge.history import Outcome

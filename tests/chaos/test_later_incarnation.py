@@ -1,7 +1,5 @@
 """A clone may get the metadata of the incarnation that has replaced it, before a heartbeat stops it."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Histories in which brokers have two log directories, which fail and between which replicas move."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster.plan import Plan

@@ -1,7 +1,5 @@
 """All copies of a queue's state are lost. Random histories keep a majority intact, and never get there."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster import scenarios

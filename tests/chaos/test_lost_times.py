@@ -1,7 +1,5 @@
 """A restore excuses the loss of the last moments, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.judge.anomalies import check

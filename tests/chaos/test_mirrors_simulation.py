@@ -1,7 +1,5 @@
 """Two simulated clusters, of which one mirrors the other."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.simulation.layers import run_seeds

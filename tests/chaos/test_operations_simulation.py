@@ -1,7 +1,5 @@
 """Operator actions, such as restoring controllers and replacing disks, must lose no record."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.operations import costly_work

@@ -1,7 +1,5 @@
 """Partial disconnects of the network in virtual time: who leads, who steps aside, and when writes go on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The simulated disk pauses a job between its file operations, and a crash ends the job there."""
 
-from __future__ import annotations
-
 import random
 import threading
 

@@ -1,7 +1,5 @@
 """Mutants must fail because of their behaviour, not because they no longer match the code."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.quorum.mutants import MUTANTS

@@ -1,7 +1,5 @@
 """The rules for share groups, on small histories: what is an anomaly, and what only looks like one."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.judge.anomalies import Anomaly, check

@@ -1,7 +1,5 @@
 """Random histories of each layer keep every invariant, and show no anomaly."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

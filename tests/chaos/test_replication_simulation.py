@@ -1,7 +1,5 @@
 """The replication layer's own faults take place, and its histories can be replayed."""
 
-from __future__ import annotations
-
 import pytest
 import typer
 

@@ -3,8 +3,6 @@
 The steps wait for states, so the seed only varies delays. The invariants are checked after every event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The report of any run has a page and a picture, which show the verdict."""
 
-from __future__ import annotations
-
 import struct
 from datetime import UTC, datetime
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """A failing history is made smaller, and fails the same way."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.cluster.plan import LENGTH, Plan

@@ -1,7 +1,5 @@
 """How soon a silent broker is fenced, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from metadata.configs.keys import BROKER_KEYS

@@ -1,7 +1,5 @@
 """The verdicts of the simulated soak. `test_planting` runs the soak itself, with and without its leaks."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

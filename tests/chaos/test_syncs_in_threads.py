@@ -1,7 +1,5 @@
 """The brokers of a simulated cluster sync nothing on their event loops, and lose nothing by that."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Retention and unfinished tasks, in a simulated cluster whose records expire after two seconds."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial

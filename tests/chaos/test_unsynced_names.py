@@ -1,7 +1,5 @@
 """What a simulated power loss leaves of the names on a disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from chaos.simulation.disk import PowerLossStorage

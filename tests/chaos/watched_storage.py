@@ -1,7 +1,5 @@
 """A simulated storage that notes the syncs on an event loop."""
 
-from __future__ import annotations
-
 import traceback
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs `kraft-node dev` as a process and reads its output."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

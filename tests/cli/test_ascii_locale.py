@@ -1,7 +1,5 @@
 """A locale without a name's characters gets escapes."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The log, the metrics and the doctor warn before a certificate expires, and a renewal ends the warnings."""
 
-from __future__ import annotations
-
 import logging
 import re
 import ssl

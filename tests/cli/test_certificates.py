@@ -1,7 +1,5 @@
 """`kraft certificates`, judged by handshakes of OpenSSL with its strict checks."""
 
-from __future__ import annotations
-
 import codecs
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """The command line: its output, and one-line errors."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`dev --set` gives single brokers their ids, racks and listeners."""
 
-from __future__ import annotations
-
 import pytest
 from confluent_kafka.admin import AdminClient
 

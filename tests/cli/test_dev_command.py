@@ -1,7 +1,5 @@
 """`kraft-node dev --apply FILE -- COMMAND` prepares a cluster, runs the command, and leaves nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

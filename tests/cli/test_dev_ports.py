@@ -1,7 +1,5 @@
 """`localhost` leads to `dev` at both of its addresses, and the console's port follows from `--port`."""
 
-from __future__ import annotations
-
 import json
 import socket
 import urllib.request

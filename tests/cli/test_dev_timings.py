@@ -1,7 +1,5 @@
 """`dev` and the test kit share their timings. The user's settings win, and a flag gives Kafka's."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A file that cannot be read says nothing of a directory's owner or state."""
 
-from __future__ import annotations
-
 import errno
 import os
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A development cluster runs without the calls that only Linux has."""
 
-from __future__ import annotations
-
 import os
 import resource
 import select

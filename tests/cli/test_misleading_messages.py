@@ -1,7 +1,5 @@
 """Errors name their real cause: a wrong secret, a broker that is not registered, a silent server."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack

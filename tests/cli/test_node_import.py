@@ -1,7 +1,5 @@
 """A node process does not import modules that it does not need."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

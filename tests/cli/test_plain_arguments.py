@@ -1,7 +1,5 @@
 """Parsing a node's options without Typer, which still handles unusual command lines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

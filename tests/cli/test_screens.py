@@ -1,7 +1,5 @@
 """The output of `kraft cluster` for given states of a cluster."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """`kraft-node dev --secure`: its files with their clients, and starts on a kept directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

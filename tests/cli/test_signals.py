@@ -1,7 +1,5 @@
 """Signals that reach a node or a command before its event loop runs."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A cluster for clients: brokers with real sockets that keep records in memory and fail on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections import deque

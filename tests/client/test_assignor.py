@@ -1,7 +1,5 @@
 """Partition assignment within a group."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

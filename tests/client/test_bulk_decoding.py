@@ -1,7 +1,5 @@
 """Decoding in bulk agrees with decoding record by record, and buffers stay bounded."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

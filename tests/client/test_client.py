@@ -1,7 +1,5 @@
 """`kraft.client` against failing brokers: acknowledged records are stored once and in order."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any

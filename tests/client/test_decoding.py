@@ -1,7 +1,5 @@
 """Fetch decoding returns no control records, aborted records or corrupt records."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A consumer after a leader change: it continues, or detects log truncation (KIP-320)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Message sets of the formats 0 and 1, as brokers serve them from old segments."""
 
-from __future__ import annotations
-
 import struct
 from zlib import crc32
 

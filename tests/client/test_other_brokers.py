@@ -1,7 +1,5 @@
 """Brokers that differ from kraft-node: older versions, ZooKeeper's controller, and slow lookups."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Batches that wait for their decompression, when the leader changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any

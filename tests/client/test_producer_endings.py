@@ -1,7 +1,5 @@
 """However a producer ends, it leaves no waiting callers and no running tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clients keep their records and continue after failures and changes of the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

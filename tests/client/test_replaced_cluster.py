@@ -1,7 +1,5 @@
 """A client notices a new cluster by its cluster id. These brokers give each producer the same id."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

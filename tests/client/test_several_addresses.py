@@ -1,7 +1,5 @@
 """A host name is reachable while any of its addresses is."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import contextmanager

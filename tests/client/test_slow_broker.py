@@ -1,7 +1,5 @@
 """A broker that is slow to answer a new connection gets more time with each attempt."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

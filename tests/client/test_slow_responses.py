@@ -1,7 +1,5 @@
 """Slow responses: a large response over a slow network, and a response that never completes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

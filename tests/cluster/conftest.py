@@ -3,8 +3,6 @@
 Tests wait for a cluster state (`ObservedCluster.until`) or for acknowledgements (`Load.more`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -9,8 +9,6 @@ librdkafka 2.16 may hang in `send_offsets_to_transaction` if the group coordinat
 transaction longer than STUCK_AFTER therefore also ends the process.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -3,8 +3,6 @@
 All values and offsets are checked. `CLIENT_RECORDS=100000` sets the number of records for each client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """`kraft cluster` against real nodes that are killed one after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

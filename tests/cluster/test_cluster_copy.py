@@ -3,8 +3,6 @@
 `COPY_RECORDS=100000 COPY_KILLS=20` runs the full-size test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

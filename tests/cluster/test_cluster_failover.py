@@ -1,7 +1,5 @@
 """Failover scenarios, one fault at a time, while idempotent producers keep sending."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import time

@@ -3,8 +3,6 @@
 Afterwards the whole cluster is restarted, and all records are read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

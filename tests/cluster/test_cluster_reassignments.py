@@ -1,7 +1,5 @@
 """Reassignments under load, requested elections and DeleteRecords on real brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

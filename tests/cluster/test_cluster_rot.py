@@ -1,7 +1,5 @@
 """Bit rot on a real broker's disk while the broker is down."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

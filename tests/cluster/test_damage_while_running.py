@@ -1,7 +1,5 @@
 """Segment files that change under running brokers, as clients and `kraft doctor` see them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The demonstration on a small input: six real processes, two of them killed, and nothing lost."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An operator follows the doctor's advice, and gives up only the records that no replica has."""
 
-from __future__ import annotations
-
 import json
 import struct
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Real nodes on small real file systems, as confluent-kafka and the command line see them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Rare but valid cases: big topics, large records, lost disks, lagging controllers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Trials with real processes: passing, interrupted, and failing early."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

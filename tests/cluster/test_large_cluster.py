@@ -1,7 +1,5 @@
 """A cluster that is large enough for resting links, from the fork server that `dev` uses."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Brokers in two racks, with the rack-aware selector (KIP-392). Broker 1 leads, and broker 2 follows."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Copied directories as docs/recovery.md describes them, and controllers that do not fit the brokers."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import subprocess

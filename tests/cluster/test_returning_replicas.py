@@ -1,7 +1,5 @@
 """Replicas that return to real brokers stale or damaged, as confluent-kafka sees them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster's life under load, without an edited file or a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """The shortest soak of real processes. One run has both planted leaks, and a healthy node beside them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

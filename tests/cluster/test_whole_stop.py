@@ -1,7 +1,5 @@
 """Several or all nodes of a cluster stop, and start again."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

@@ -6,8 +6,6 @@ The tests of `engine` run with the slim image and with the full one, both built 
 `CONTAINERS_IMAGE` names an image that the engine already has, which saves the build.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Runs commands where a container engine is: beside the user's own engine, or inside the rig."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

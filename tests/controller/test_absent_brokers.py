@@ -1,7 +1,5 @@
 """The active controller warns of a broker that has left with its replicas."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The autopilot in the controllers of a real quorum."""
 
-from __future__ import annotations
-
 from kafkawire.private.call import Nothing
 from kraft.server.controller.autopilot import Autopilot
 from kraft.server.controller.voter_manager import VoterManager

@@ -1,7 +1,5 @@
 """The controller's shell on a real quorum in virtual time: commands in, replies when they are committed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The feed of committed metadata, from a controller's endpoints to the image that a broker makes of it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """The active controller's uncommitted decisions: pipelining and loss."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

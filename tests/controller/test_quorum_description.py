@@ -1,7 +1,5 @@
 """The learners that operators are shown."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from kraft.server.controller.quorum_description import present_learners

@@ -1,7 +1,5 @@
 """Messages from another voter, which may briefly have several links."""
 
-from __future__ import annotations
-
 from kraft.server.controller.quorum_links import RAFT, TransportLinks
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.transport.handshake import Identity, PeerSession

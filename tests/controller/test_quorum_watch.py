@@ -1,7 +1,5 @@
 """`quorum.missing` gives the reason that this controller can see."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.process.events import HumanFormatter

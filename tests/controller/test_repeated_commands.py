@@ -1,7 +1,5 @@
 """A command that a node sends again gets its first result, from whichever controller is active."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """Large commands on a real quorum: others are served between their steps, and a successor finishes them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A newly active controller's handling of open and lost broker links."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kraft.server.transport.handshake import Identity, PeerSession

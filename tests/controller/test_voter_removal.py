@@ -1,7 +1,5 @@
 """The removal of a voter, in the controllers of a real quorum."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A coordinator partition on an in-memory log, and a manual clock."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

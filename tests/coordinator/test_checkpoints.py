@@ -1,7 +1,5 @@
 """A load from a checkpoint gives the state of a full replay, at a cost independent of the history."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

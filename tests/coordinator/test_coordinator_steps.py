@@ -1,7 +1,5 @@
 """Long coordinator work yields to the event loop after each step."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A coordinator loads the same state before and after compaction."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """An overlay behaves like a copy of its base."""
 
-from __future__ import annotations
-
 from coordinator.group.overlay import Overlay
 
 

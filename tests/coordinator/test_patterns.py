@@ -1,7 +1,5 @@
 """Clients' regular expressions mean the same as in RE2."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """Keys map to the same partitions as in Java, and are not cached indiscriminately."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Members of groups while `__consumer_offsets` has fewer in-sync replicas than it needs."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable

@@ -1,7 +1,5 @@
 """A shard holds exactly what its log holds, and the log can always be loaded again."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A new coordinator extends the first session of each loaded member by `takeover_grace`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Renders the chart. `make manifest` runs this module, which writes deploy/kubernetes.yaml."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -1,7 +1,5 @@
 """A fake of Kubernetes' API server, in which the chart looks up the objects of the namespace `shop`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Runs the command lines of the files in deploy/ as processes."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Asks nodes for `/ready`."""
 
-from __future__ import annotations
-
 import aiohttp
 
 from kraft.client.cluster import ClusterOptions

@@ -1,7 +1,5 @@
 """What the chart renders, and the decisions of its hooks. tests/containers/kubernetes runs the chart."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The chart's names and selectors: beside another chart's, and over a release of the 0.19.1 chart."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The files in deploy/ start nodes: their command lines run here, with this test's paths and addresses."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import socket

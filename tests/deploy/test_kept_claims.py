@@ -1,7 +1,5 @@
 """The chart refuses to leave the claims of an earlier cluster without pods. Helm asks a fake API server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`/ready` of controllers and brokers through a first start, restarts and an outage."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

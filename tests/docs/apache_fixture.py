@@ -1,7 +1,5 @@
 """A pytest plugin whose fixture `kafka` is a running Apache Kafka broker, for examples and snippets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor

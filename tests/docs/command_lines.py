@@ -1,7 +1,5 @@
 """Finds the command lines of the pages and of `--help`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Prints docs/admin/reference.md from the commands' help: `python -m tests.docs.command_reference`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

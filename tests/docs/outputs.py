@@ -4,8 +4,6 @@ Ids, times, sizes and the places of replicas differ in each run. So two outputs 
 match after such values are masked, and a page is rewritten only where they are not.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

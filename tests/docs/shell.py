@@ -1,7 +1,5 @@
 """Runs lines in a real bash, whose `kraft` hands each call to the test's process: no interpreter starts."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

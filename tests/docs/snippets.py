@@ -1,7 +1,5 @@
 """Finds the Python blocks of the README and the SDK's pages."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from pathlib import Path

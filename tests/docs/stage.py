@@ -1,7 +1,5 @@
 """The cluster on which documented command lines run, and the preparation for each `# needs …`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """The benchmarks write their pages from stored figures, and print their tables."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """The checklist for production and `kraft doctor` ask for the same things."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -5,8 +5,6 @@ Before a line that ends in `# needs …`, the stage prepares what the line needs
 `console` blocks are compared.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import subprocess

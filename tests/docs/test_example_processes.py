@@ -1,7 +1,5 @@
 """The examples' servers and workers start on an empty cluster, and go on when another one replaces it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

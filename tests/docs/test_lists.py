@@ -1,7 +1,5 @@
 """The lists of events, findings, routes and settings are those of the code."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

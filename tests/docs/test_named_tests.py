@@ -1,7 +1,5 @@
 """The tests that the log's design page names as its evidence exist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

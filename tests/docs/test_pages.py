@@ -1,7 +1,5 @@
 """The pages name what the code has, and lead to each other."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The parts of `make docs` that need no generator."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every snippet and example runs against kraft-node and Apache Kafka, and passes `mypy --strict`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ A `python` block is saved under the name that the text before it gives. An `sh` 
 succeed. A `console` block has commands with their output. The `bash` block, which installs, does not run.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The generated pages wrap their prose like the code."""
 
-from __future__ import annotations
-
 from tests.docs.wrapping import WIDTH, wrapped
 
 

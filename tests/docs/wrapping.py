@@ -3,8 +3,6 @@
 Only a paragraph or list item with a long line changes. Tables, code blocks, headings and comments stay.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

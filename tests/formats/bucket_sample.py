@@ -4,8 +4,6 @@ The metadata name the bucket by an absolute path. That path leads through the no
 Since format 12, the bucket has a kept point too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

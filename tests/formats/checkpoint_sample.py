@@ -1,7 +1,5 @@
 """The part of a sample that format 14 has added: a killed broker with checkpoints and a pending erasure."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from pathlib import Path

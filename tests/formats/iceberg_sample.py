@@ -1,7 +1,5 @@
 """The part of a sample that format 13 has added: a cluster with two Iceberg tables, and their bucket."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -11,8 +11,6 @@ broker with checkpoints. `expected.json` also names the version that wrote the s
 `tests/releases.toml` names the commit that wrote each sample.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

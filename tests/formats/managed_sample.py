@@ -3,8 +3,6 @@
 A second node has joined, voted, been cordoned and drained, and gone. The token was rotated.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -4,8 +4,6 @@ One topic is mirrored, and the other is promoted. A group has a copied offset. T
 stored address belongs to somebody else by the time of a check. Format 10 adds the settings for schemas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -4,8 +4,6 @@ The node has stopped cleanly, so each process has a checkpoint of its closed log
 topic keeps its unfinished tasks. Since format 12, a dead letter of a second queue waits, with its error.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The records hold digests of printed schemas. So the check also fails if a printer's output changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

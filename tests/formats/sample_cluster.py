@@ -3,8 +3,6 @@
 `make_sample.py` fills a cluster of one version and saves its directories; `test_formats.py` opens them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

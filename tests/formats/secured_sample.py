@@ -1,7 +1,5 @@
 """The part of a sample that format 4 has added: a node with users, ACLs and tokens, and a formatted node."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from pathlib import Path
 from typing import Any

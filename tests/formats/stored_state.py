@@ -1,7 +1,5 @@
 """Reads the state that no client sees from the directories of a stopped cluster."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 The sample has the records of `__kraft_copy`, as `kraft produce` reads them, for a whole and a filtered copy.
 """
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """This version reads all data that released versions wrote."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """This version starts a node that a released version has founded with `--init`."""
 
-from __future__ import annotations
-
 import json
 import sys
 import tarfile

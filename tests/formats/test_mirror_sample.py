@@ -1,7 +1,5 @@
 """This version goes on with a mirror that a released version has stored."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each new stored format has a higher version number than the formats before it."""
 
-from __future__ import annotations
-
 import json
 import re
 import tarfile

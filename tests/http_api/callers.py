@@ -1,7 +1,5 @@
 """Nodes in the test's event loop, and a caller that holds each response to the OpenAPI description."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

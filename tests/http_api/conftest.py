@@ -1,7 +1,5 @@
 """Starts nodes in the test's event loop. A test fails if a node logs an error."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """The key, origins, logins, ACLs, quotas and budgets."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The REST Proxy's routes for topics, partitions and brokers, and its listener."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The OpenAPI description, the page and the manual agree with the served routes."""
 
-from __future__ import annotations
-
 import re
 
 from kraft.server.http_api.errors import RestCode

@@ -1,7 +1,5 @@
 """Any broker answers, also while another broker is killed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A proof is a login over HTTP exactly if a client listener takes that proof."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from dataclasses import replace

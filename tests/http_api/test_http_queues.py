@@ -1,7 +1,5 @@
 """Taking and finishing tasks on one broker."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import threading

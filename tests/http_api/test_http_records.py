@@ -1,7 +1,5 @@
 """Producing in both versions, and reading."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Records with schemas of the cluster's registry."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 

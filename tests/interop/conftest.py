@@ -1,7 +1,5 @@
 """One node with both roles, for third-party clients."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A producer's first record creates its topic, although the first Metadata response reports no such topic."""
 
-from __future__ import annotations
-
 from uuid import uuid4
 
 import confluent_kafka

@@ -1,7 +1,5 @@
 """Administrative requests through confluent-kafka's AdminClient."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """confluent-kafka (librdkafka) cases that `interop` does not cover."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

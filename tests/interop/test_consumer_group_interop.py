@@ -4,8 +4,6 @@ Covers sharing, leaving, kills, static members and migration. Every wait has a t
 condition holds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

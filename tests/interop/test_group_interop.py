@@ -3,8 +3,6 @@
 Every wait has a timeout and ends once its condition holds.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The interop runner: parsing script output and judging outcomes."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """kafka-python cases that `interop` does not cover."""
 
-from __future__ import annotations
-
 import gc
 import importlib
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Every principal gets the answers that Apache Kafka gave; see interop/security/matrix."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

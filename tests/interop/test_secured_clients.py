@@ -1,7 +1,5 @@
 """The Python clients connect with TLS, mutual TLS and each SASL mechanism; see interop/security/clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

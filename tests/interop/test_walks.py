@@ -3,8 +3,6 @@
 The clients run concurrently against one node. Each step of each client is a separate test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Forked nodes that start with `--init` or `--join`, each on its own ports of loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Secure members keep their certificates and their authority, without processes and in virtual time."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

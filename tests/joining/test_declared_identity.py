@@ -1,7 +1,5 @@
 """A deployment declares its secret, its nodes and its first credentials, and volumes may disagree."""
 
-from __future__ import annotations
-
 import ast
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A node that is due a vote is ready only when it has that vote."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

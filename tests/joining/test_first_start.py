@@ -1,7 +1,5 @@
 """The settings and files that `--init` makes before the node runs. No node starts here."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Real nodes found a cluster and join it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

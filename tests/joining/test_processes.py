@@ -1,7 +1,5 @@
 """`--processes`: the layout of the further brokers, and nodes that run as one unit."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

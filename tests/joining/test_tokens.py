@@ -1,7 +1,5 @@
 """The join token's text, and the exchange that its secret protects."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

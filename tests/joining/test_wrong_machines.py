@@ -1,7 +1,5 @@
 """Real nodes on machines that were reverted, cloned, or given other addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

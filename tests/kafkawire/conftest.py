@@ -1,7 +1,5 @@
 """Oracles: kio (all of Kafka's schemas, only ever fed well-formed input) and strategies for its messages."""
 
-from __future__ import annotations
-
 import dataclasses
 import io
 import uuid

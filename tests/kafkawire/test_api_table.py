@@ -1,7 +1,5 @@
 """The API table, its generated page, and the error codes, against kio's copy of Kafka's schemas."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

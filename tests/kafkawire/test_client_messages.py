@@ -1,7 +1,5 @@
 """The client's hand-written codecs against the schema codec, for all versions and values."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

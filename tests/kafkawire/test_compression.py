@@ -1,7 +1,5 @@
 """The five compression types: round trips, other people's framings, bombs, and damage."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import struct

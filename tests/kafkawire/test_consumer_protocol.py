@@ -1,7 +1,5 @@
 """Subscriptions and assignments inside JoinGroup and SyncGroup, as consumers of all kinds write them."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """The hand-written Fetch against kio and kafka-python, in every version; and against hostile bytes."""
 
-from __future__ import annotations
-
 import dataclasses
 import struct
 import tracemalloc

@@ -1,7 +1,5 @@
 """Framing with arbitrary stream splits and wrong sizes."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

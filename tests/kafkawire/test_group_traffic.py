@@ -1,7 +1,5 @@
 """Hand-written Heartbeat and OffsetCommit against the schema codec in every version, and hostile bytes."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Request headers: against kafka-python, truncated, and with wrong lengths."""
 
-from __future__ import annotations
-
 import contextlib
 import struct
 

@@ -1,7 +1,5 @@
 """Every API of the table, in every version, against kio; and malformed bodies."""
 
-from __future__ import annotations
-
 import dataclasses
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """Length-prefixed names and their cached encodings."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Record batches against the builders and readers of kafka-python and aiokafka, and against damage."""
 
-from __future__ import annotations
-
 import importlib
 import struct
 import tracemalloc

@@ -1,7 +1,5 @@
 """Variable-length integers at every width."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

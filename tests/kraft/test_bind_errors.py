@@ -1,7 +1,5 @@
 """The message for an address that cannot be bound."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from functools import partial

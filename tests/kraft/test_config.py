@@ -1,7 +1,5 @@
 """Node configuration: source precedence, values, and one-line errors."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Structured logs: one line an event, for people and for programs."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

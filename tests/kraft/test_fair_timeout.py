@@ -1,7 +1,5 @@
 """A timeout for other processes ends a hang, and no work on an overloaded machine."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A first start formats its directories; foreign directories are rejected and left untouched."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

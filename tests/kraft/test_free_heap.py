@@ -1,7 +1,5 @@
 """Free memory between live blocks goes back to the operating system."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

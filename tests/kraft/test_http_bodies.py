@@ -1,7 +1,5 @@
 """A request's body ends, wherever flow control has paused it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Moving a node's memory to huge pages: full regions are chosen and no data is lost."""
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 from pathlib import Path

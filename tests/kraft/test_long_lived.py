@@ -1,7 +1,5 @@
 """Full collections that took long are not repeated over the same containers."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

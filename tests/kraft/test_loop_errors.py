@@ -1,7 +1,5 @@
 """A dial that is cancelled as its TLS handshake ends is no bug, and gets no traceback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

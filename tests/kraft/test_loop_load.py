@@ -1,7 +1,5 @@
 """The event loop counts as busy only while its core has little time to spare."""
 
-from __future__ import annotations
-
 from kraft.server.system.loop_load import BUSY_FOR, LoopLoad
 
 

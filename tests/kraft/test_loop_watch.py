@@ -1,7 +1,5 @@
 """Measuring event loop stalls, on a loop with a manual clock."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Rolls and deletions neither sync nor free a file on the event loop."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """A node's open file limit."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Iterator
 from pathlib import Path

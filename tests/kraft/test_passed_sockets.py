@@ -1,7 +1,5 @@
 """A passed socket stays open in its sender until the receipt, and no longer."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing

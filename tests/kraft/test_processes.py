@@ -1,7 +1,5 @@
 """Starting, signalling and cleaning up managed processes, using small child programs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

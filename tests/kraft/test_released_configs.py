@@ -1,7 +1,5 @@
 """Configurations that ran with an earlier release keep their meaning."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

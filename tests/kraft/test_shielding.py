@@ -1,7 +1,5 @@
 """A shielded future goes on, and reports nothing, when its waiter leaves."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

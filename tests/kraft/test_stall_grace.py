@@ -1,7 +1,5 @@
 """A timeout that is noticed late waits for unread messages, but only once."""
 
-from __future__ import annotations
-
 from kraft.server.system.stall_grace import LONGEST_GRACE, StallGrace
 
 

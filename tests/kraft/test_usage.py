@@ -1,7 +1,5 @@
 """A thread's wait for a core counts as its runnable time, so that it is not blamed on a disk."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node's storage for Windows behaves like Linux's files, on a simulated disk with Windows' rules."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

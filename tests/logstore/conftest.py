@@ -1,7 +1,5 @@
 """Fixtures: a storage in memory or on the disk, and a log in memory."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An erasure removes exactly the records below the log start, and changes nothing else."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from itertools import count, islice

@@ -3,8 +3,6 @@
 The verdicts are those of kafka-clients 4.4.0 and of confluent-kafka, on these very framings.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Callable
 from struct import pack

@@ -1,7 +1,5 @@
 """A thread writes large batches. The log counts them afterwards, and is busy meanwhile."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """Operations on a large segment read only a small part, since they block all other requests."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Leader epochs: the answers of Kafka's `LeaderEpochFileCache`, and a comparison with a naive table."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A log never changes a segment file that has further names."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads that are not at hand: their loads, their progress, and what they leave in the page cache."""
 
-from __future__ import annotations
-
 import mmap
 import random
 from collections.abc import Callable

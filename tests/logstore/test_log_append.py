@@ -1,7 +1,5 @@
 """Leader and follower appends: accepting, stamping and rejecting batches."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

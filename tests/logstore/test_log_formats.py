@@ -1,7 +1,5 @@
 """Kafka's formats, byte for byte, against bytes written by hand."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A log against a list of batches: the same operations on both, with restarts of every kind in between."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Reads return whole batches within their limits, from any position."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

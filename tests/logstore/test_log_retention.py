@@ -1,7 +1,5 @@
 """Retention deletes old closed segments one at a time, and never unreplicated records."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

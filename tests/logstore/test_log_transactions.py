@@ -1,7 +1,5 @@
 """The last stable offset and the aborted transactions, against all batches read one by one."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Truncation also removes all state derived from the truncated records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A log's open files do not grow with its segments, and no file closes or changes under its user."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

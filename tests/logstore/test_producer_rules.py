@@ -1,7 +1,5 @@
 """Random requests of three producers, against Kafka's rules for sequences, epochs, markers and expiry."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

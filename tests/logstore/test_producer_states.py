@@ -1,7 +1,5 @@
 """Idempotent producers: new, duplicate and invalid batches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A log whose queued changes run a job at a time, and loses power at any point."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from functools import partial

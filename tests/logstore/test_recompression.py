@@ -1,7 +1,5 @@
 """`compression.type`: a leader's handling of batches with a different codec."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Movable deadlines, checked against a dictionary model."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """A batch is refused when it is produced, or does not block searches and compaction when it is stored."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

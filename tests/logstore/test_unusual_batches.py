@@ -1,7 +1,5 @@
 """Valid batches with extreme timestamps or sizes, in retention, compaction and searches by time."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A transaction begins in a partition only after its coordinator has verified it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Repairs, offloads and failures meet a change that a thread has yet to finish."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A small cluster whose controller commits at once, with every image checked on the way."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from uuid import UUID

@@ -1,7 +1,5 @@
 """The table of configuration keys: parsing, limits, layers, documentation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """No two clusters give the same producer ids or schema ids."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 from uuid import UUID

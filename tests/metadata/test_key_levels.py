@@ -1,7 +1,5 @@
 """A config key that can change at run time states the feature level from which every node obeys the key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

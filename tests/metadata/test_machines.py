@@ -1,7 +1,5 @@
 """No way of placing replicas puts two on one machine. `Cluster` checks the rule on every image."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Metadata images: applying records, structural sharing, and deltas for brokers."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """Records, commands and replies as CBOR: round trips, evolution, hostile bytes."""
 
-from __future__ import annotations
-
 import decimal
 from collections.abc import Callable
 from typing import get_args

@@ -1,7 +1,5 @@
 """Long commands and replies are coded in short steps, and arrive unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Which replicas and controllers keep a node from being ready."""
 
-from __future__ import annotations
-
 import pytest
 
 from metadata.calls import QuorumDescription, QuorumReplica

@@ -1,7 +1,5 @@
 """The keys of share groups, and the feature `share.version`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """Clusters inside the test's event loop."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Sends known traffic to a cluster, and scrapes its nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Clients push their metrics (KIP-714), and `/metrics` shows them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -1,7 +1,5 @@
 """The names, scopes and limits of `/metrics`."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

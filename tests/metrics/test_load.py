@@ -1,7 +1,5 @@
 """A running broker's load in the metrics, the doctor and `kraft top`."""
 
-from __future__ import annotations
-
 from kafkawire.private.load import DESCRIBE_LOAD
 from kafkawire.private.table import PRIVATE_CALLS
 from kraft.admin.operations.doctor.examination import examine_cluster

@@ -1,7 +1,5 @@
 """`examples/monitoring/` works with promtool and a real Prometheus."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The errors, waits and rates of clients, and the lag of followers."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

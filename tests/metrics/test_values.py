@@ -1,7 +1,5 @@
 """Metrics have the true values under known traffic and failures."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The clients of an application that moves between clusters, on confluent-kafka."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing, contextmanager
 from itertools import count

@@ -1,7 +1,5 @@
 """A cluster on either side of a mirror, driven by plain requests."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import msgspec

@@ -1,7 +1,5 @@
 """The configs that a copy takes from its source."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import KafkaError

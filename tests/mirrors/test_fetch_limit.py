@@ -1,7 +1,5 @@
 """The size of a mirror's fetches under a quota of Apache Kafka."""
 
-from __future__ import annotations
-
 from kafkawire.fetch import FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kraft.server.broker.mirrors.source import LARGEST_FETCH, SMALLEST_FETCH, FetchLimit

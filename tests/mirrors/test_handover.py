@@ -1,7 +1,5 @@
 """A reversal hands the ACLs, quotas, configs and schemas over to the active site."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl

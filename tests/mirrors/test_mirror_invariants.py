@@ -1,7 +1,5 @@
 """Each invariant of docs/design/mirrors.md stops a wrong act."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

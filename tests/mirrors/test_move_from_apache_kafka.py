@@ -1,7 +1,5 @@
 """Moves a running application from Apache Kafka by `kraft mirrors`, while brokers on both sides die."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, closing
 from operator import itemgetter
 

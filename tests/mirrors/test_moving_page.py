@@ -1,7 +1,5 @@
 """The page on moving names the step whose omission makes a program read records twice."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -1,7 +1,5 @@
 """The finished tasks of queues between two clusters, and the things that a login cannot see."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

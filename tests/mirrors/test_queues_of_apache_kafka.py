@@ -1,7 +1,5 @@
 """A queue of Apache Kafka, whose stored start offset is one acknowledgement late."""
 
-from __future__ import annotations
-
 from uuid import uuid4
 
 import pytest

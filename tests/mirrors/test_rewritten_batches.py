@@ -1,7 +1,5 @@
 """Redpanda's compaction clears the transactional flag of a batch, which changes no record."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.compression import Compression

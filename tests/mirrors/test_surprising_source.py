@@ -1,7 +1,5 @@
 """A response that the mirror's code does not expect stops neither the broker nor the mirror."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

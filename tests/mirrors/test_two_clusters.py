@@ -1,7 +1,5 @@
 """Mirrors between two clusters of processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.apis import ApiKey

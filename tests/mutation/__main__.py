@@ -4,8 +4,6 @@ All results stay in a folder, so a run resumes where it was interrupted. Delete 
 of the product: a test's reach is recorded only once.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import gc

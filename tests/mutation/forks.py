@@ -1,7 +1,5 @@
 """Runs tests in forks of a process that has imported and collected them."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Replaces the code of a module's functions in this process. No file changes."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import gc

@@ -5,8 +5,6 @@ argument or a value: mypy finds such mistakes, and they would flatter the tests.
 drops a statement, such as a sync.
 """
 
-from __future__ import annotations
-
 import ast
 import difflib
 import hashlib

@@ -4,8 +4,6 @@ A probe before each statement sets a byte of shared memory. Unlike a tracer, tha
 and also sees the forks in which simulations run.
 """
 
-from __future__ import annotations
-
 import array
 import ast
 import base64

@@ -1,7 +1,5 @@
 """The code that can cost a record, and the tests that run against its mutants."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]

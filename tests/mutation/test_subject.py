@@ -1,7 +1,5 @@
 """CI does not run `make mutation`, so these tests notice when its files have moved."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.chaos.test_random_histories import COUNTS

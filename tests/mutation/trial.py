@@ -1,7 +1,5 @@
 """Tries one mutant: runs the tests that reach it, until one fails or the time is up."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import dataclass
 

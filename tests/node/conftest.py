@@ -1,7 +1,5 @@
 """A cluster inside the test's own event loop, whose nodes have the clock and the disk that the test gives."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A fetch may wait for weeks, but is freed when its client disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import cProfile
 import gc

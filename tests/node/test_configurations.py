@@ -1,7 +1,5 @@
 """Nodes start from the files and variables that users bring from Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """`max.decompressed.message.bytes` holds from a node's file, as a default of all brokers, and for a topic."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`kraft-node dev` end to end: it prints its address, serves, and cleans up."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A quorum whose voters change while it runs, through `kraft quorum` and Kafka's requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """First uses wait for what is about to exist, and settings lengthen or shorten the waits of clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack, closing

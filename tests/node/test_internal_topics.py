@@ -1,7 +1,5 @@
 """Internal topics get the cluster's settings, whichever client triggers their creation."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """New producer ids exceed those in a broker's logs, regardless of the controllers' state."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

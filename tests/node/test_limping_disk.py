@@ -3,8 +3,6 @@
 The broker itself must give up leadership wherever another broker can take over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import pytest

@@ -3,8 +3,6 @@
 The process has a file size limit, which no deletion lifts. `tests/cluster/test_full_disks.py` has full disks.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node that cannot start prints a one-line reason and changes nothing."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

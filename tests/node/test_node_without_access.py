@@ -3,8 +3,6 @@
 All data is intact after a normal restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Without a controller quorum, a broker waits and reports why. It serves once a quorum exists."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

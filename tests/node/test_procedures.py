@@ -1,7 +1,5 @@
 """Moving a controller and removing a broker, as in docs/replacing.md and docs/operations.md."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

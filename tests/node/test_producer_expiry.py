@@ -1,7 +1,5 @@
 """DescribeProducers shows a producer with its batch's timestamp, until the producer expires."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Real processes return after `kraft-node recover` has made a lagging controller the only voter."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

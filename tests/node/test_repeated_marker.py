@@ -1,7 +1,5 @@
 """A marker retried after a lost acknowledgement must not end the next transaction (KIP-890, part 2)."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

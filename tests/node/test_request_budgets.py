@@ -3,8 +3,6 @@
 A change that needs more must raise a budget, and so shows its cost. `pytest -s` prints the counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

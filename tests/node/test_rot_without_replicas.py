@@ -1,7 +1,5 @@
 """A corrupt batch without another replica is never served, but the batches around it are."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import struct

@@ -1,7 +1,5 @@
 """The requests about share groups, on running nodes."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any

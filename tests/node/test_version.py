@@ -1,7 +1,5 @@
 """Each node shows its version to operators, and to no client that does not ask."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A violated invariant ends a real node with one line, wherever it is found, also under `python -O`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

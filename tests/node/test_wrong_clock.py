@@ -1,7 +1,5 @@
 """A node that starts with a wrong clock waits, or deletes nothing by that clock."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

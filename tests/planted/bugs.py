@@ -1,7 +1,5 @@
 """Past bugs that tests find. The `mutants.py` files of `chaos/` have the bugs that simulations find."""
 
-from __future__ import annotations
-
 from tests.planted.planting import PlantedEdit
 
 BUGS = {

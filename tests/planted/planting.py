@@ -1,7 +1,5 @@
 """Plants a bug by swapping the code of one function for an edited copy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """A pytest plugin that runs each test with its planted bug, and requires the test to fail."""
 
-from __future__ import annotations
-
 import traceback
 
 import pytest

@@ -1,7 +1,5 @@
 """Each bug of `bugs.py` makes its test fail."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

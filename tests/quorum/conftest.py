@@ -1,7 +1,5 @@
 """A quorum in virtual time whose nodes record their state machine events."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Writes the directory of controller 1, whose quorum of three has stopped."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import mkdtemp
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Voters that change, move, and return with empty or damaged disks."""
 
-from __future__ import annotations
-
 from functools import partial
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Mapping between metadata offsets and Raft entry indexes."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

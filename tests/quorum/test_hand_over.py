@@ -1,7 +1,5 @@
 """A leader that hands over stops writing, and waits for its successor, but never for long."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

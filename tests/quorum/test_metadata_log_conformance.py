@@ -1,7 +1,5 @@
 """The contract of `metadata.log.MetadataLog`, tested on the quorum."""
 
-from __future__ import annotations
-
 import pytest
 
 from metadata.log import Leadership, ProposalOutcome

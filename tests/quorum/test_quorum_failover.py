@@ -1,7 +1,5 @@
 """Quorum failover time, and nodes that must not disrupt a leader."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import cbor2

@@ -1,7 +1,5 @@
 """The guards against a direct transcription of the Raft paper's rules."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """A voter stays with its voters and its log, whatever its configuration and its peers say."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

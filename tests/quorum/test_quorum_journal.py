@@ -1,7 +1,5 @@
 """Durability of journal entries while writes are in flight."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.server.quorum.storage.journal import Append, Discard, Journal, Reset, Truncate, Vote

@@ -1,7 +1,5 @@
 """Behaviour at and beyond each limit."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

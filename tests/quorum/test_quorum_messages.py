@@ -1,7 +1,5 @@
 """Messages from a hostile or broken peer are dropped and counted, and its link is closed."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from hypothesis import given, settings

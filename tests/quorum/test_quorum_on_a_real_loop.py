@@ -1,7 +1,5 @@
 """Three drivers on an asyncio loop, with real files, real threads for the disk, and links in the process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

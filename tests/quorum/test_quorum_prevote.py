@@ -1,7 +1,5 @@
 """Pre-vote: which candidates would get a vote, and which should not start an election."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

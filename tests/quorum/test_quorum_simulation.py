@@ -1,7 +1,5 @@
 """Random histories of the quorum are reproducible, and meet the rare events."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

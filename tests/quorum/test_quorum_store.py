@@ -1,7 +1,5 @@
 """The journal on disk: recovery after each kind of stop."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import random

@@ -3,8 +3,6 @@
 The steps wait for states, so the seed only varies delays.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.quorum.node import DIRECTORY

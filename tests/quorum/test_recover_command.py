@@ -1,7 +1,5 @@
 """`kraft-node recover` on a directory."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import socket

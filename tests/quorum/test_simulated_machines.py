@@ -1,7 +1,5 @@
 """The simulation's own parts: time, network, disk."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

@@ -1,7 +1,5 @@
 """Random histories of the quorum, in which each node keeps the rules of `watched_driver`."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.quorum.simulation import QuorumHistory

@@ -4,8 +4,6 @@ The simulation's invariants find a mistake only once it has cost an entry or an 
 first wrong message or report. `conftest.py` gives this driver to the simulated nodes of this folder's tests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections import defaultdict

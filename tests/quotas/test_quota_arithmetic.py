@@ -1,7 +1,5 @@
 """Which quota applies, how long a client waits, and where responses say so."""
 
-from __future__ import annotations
-
 import logging
 import random
 

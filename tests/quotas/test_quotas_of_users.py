@@ -1,7 +1,5 @@
 """Quotas of users who have logged in over TLS."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What `request_percentage` charges, on a real connection. Only the work advances the clock."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Whole clusters under quotas, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A node for the tests of one module, and a context of its own for each test."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from itertools import count
 

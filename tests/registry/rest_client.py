@@ -1,7 +1,5 @@
 """A plain client of the registry's REST API, and Avro schemas for tests."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Requests as Confluent's Java client, its Connect converters and consoles make them."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The work on an id is done once."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The registry's topic and listeners on real nodes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Confluent's REST API on one node: its rules, the bugs of other registries, and bad input."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from concurrent.futures import ThreadPoolExecutor

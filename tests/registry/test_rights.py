@@ -1,7 +1,5 @@
 """The cluster's TLS, users, ACLs and audit log cover subjects."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

@@ -1,7 +1,5 @@
 """The registry's core: compaction, stale checks and limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A parser that hangs, dies or works too long harms only its own request."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

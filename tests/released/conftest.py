@@ -1,7 +1,5 @@
 """One node for the programs of this folder."""
 
-from __future__ import annotations
-
 import os
 import uuid
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """Runs a node as an operator of 20c9c22 would."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Scripts of 20c9c22 that use every command and flag."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The programs of this folder leave out no command and no flag that `offered/` lists for 20c9c22."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node accepts every config key of 20c9c22, and reports the value that was set."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Programs of 20c9c22 that connect to a cluster and administer topics."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

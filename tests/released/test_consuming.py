@@ -1,7 +1,5 @@
 """Programs of 20c9c22 that read records, alone and in groups."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

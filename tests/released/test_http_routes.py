@@ -1,7 +1,5 @@
 """A node keeps the HTTP routes and JSON fields of 20c9c22."""
 
-from __future__ import annotations
-
 import aiohttp
 import pytest
 

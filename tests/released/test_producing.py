@@ -1,7 +1,5 @@
 """Programs of 20c9c22 that write records, with and without transactions."""
 
-from __future__ import annotations
-
 import functools
 
 import pytest

@@ -6,8 +6,6 @@ first. `bench.alter(1)` sends the ISR changes of broker 1 to the controller. No 
 controller's decisions before `bench.apply_metadata()`. `bench.log_of(2)` lists (offset, leader epoch) pairs.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

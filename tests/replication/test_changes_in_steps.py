@@ -1,7 +1,5 @@
 """An image that changes thousands of partitions is applied in steps, with other events in between."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

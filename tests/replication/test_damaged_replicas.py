@@ -1,7 +1,5 @@
 """Damaged replicas: a leader hands over, and a follower is copied anew, unless that could lose a batch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

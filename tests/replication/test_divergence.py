@@ -1,7 +1,5 @@
 """A follower finds where its log diverges from the leader's, and truncates uncommitted records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

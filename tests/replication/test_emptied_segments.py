@@ -1,7 +1,5 @@
 """A consumer passes the segments that compaction has left without records."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import KafkaError

@@ -1,7 +1,5 @@
 """Replica fetch messages from other nodes are validated before use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

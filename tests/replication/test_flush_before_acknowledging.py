@@ -1,7 +1,5 @@
 """flush.messages=1: leaders and followers count records only once they are synced."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

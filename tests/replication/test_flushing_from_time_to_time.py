@@ -1,7 +1,5 @@
 """flush.messages above 1 and flush.ms: syncs are requested on time, but acknowledgements do not wait."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

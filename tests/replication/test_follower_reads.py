@@ -1,7 +1,5 @@
 """Consumers read from followers (KIP-392), and learn where their records diverge from the leader's log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

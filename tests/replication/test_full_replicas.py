@@ -1,7 +1,5 @@
 """Replicas on full disks: a partition goes on without them if it can, and refuses clients if it cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ISR expansion and shrinking, including changes with unknown outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Properties of every state of a leader and its waiting requests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """A broker reports the log ends of its leaderless partitions, until they have a leader."""
 
-from __future__ import annotations
-
 import random
 
 from msgspec.structs import replace

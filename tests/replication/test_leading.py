@@ -1,7 +1,5 @@
 """A leader's appends, acknowledgements and read visibility."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

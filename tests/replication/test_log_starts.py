@@ -1,7 +1,5 @@
 """DeleteRecords: the leader advances its log start, and the followers follow and report back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Thousands of partitions are spread over several fetches, active partitions first."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A mirrored partition on three replicas. The tests play the source."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A copied transaction ends alike on all replicas, whatever each has deleted or compacted."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Every replica learns of each tombstone and transaction marker, however long it was away."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

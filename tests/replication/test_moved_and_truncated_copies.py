@@ -1,7 +1,5 @@
 """No copy of a committed record goes before another copy is on a disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from metadata.controller.commands.all_commands import ElectionType, ElectLeaders

@@ -1,7 +1,5 @@
 """A producer expires by its own age. No copy, restart or repair brings an expired producer back."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

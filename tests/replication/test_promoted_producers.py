@@ -1,7 +1,5 @@
 """A cluster that counts producer ids from 0 tells its producers from the source's, without a marker."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.records import ControlType, build_control_batch, stamp

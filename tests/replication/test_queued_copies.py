@@ -1,7 +1,5 @@
 """A follower backs off from a batch that its log's thread has refused, as from any refused batch."""
 
-from __future__ import annotations
-
 import pytest
 
 from logstore.log import Busy

@@ -3,8 +3,6 @@
 The simulations have timers and retries, which make up for a missed notice. Here nothing does.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

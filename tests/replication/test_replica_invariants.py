@@ -1,7 +1,5 @@
 """A replica's invariants stop a wrong act before the act changes the log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Incremental replica fetches (KIP-227): changes are listed, nothing is resent, no partition starves."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Applying an image: logs open before roles change, and removed replicas are deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

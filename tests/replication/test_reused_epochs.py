@@ -1,7 +1,5 @@
 """A follower removes an epoch only if two intact batches prove that the epoch has two histories."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

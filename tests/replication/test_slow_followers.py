@@ -1,7 +1,5 @@
 """A leader sends each record about once, however slowly its follower writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Fetch streams: replies run ahead of the fetches within a window, and only fetches acknowledge."""
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
 

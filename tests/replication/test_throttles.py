@@ -1,7 +1,5 @@
 """Replication throttles in virtual time: broker 3 catches up while it is outside the ISR."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode

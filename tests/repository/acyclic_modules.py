@@ -3,8 +3,6 @@
 The contract `acyclic_siblings` of import-linter compares whole folders, so it forbids more than cycles.
 """
 
-from __future__ import annotations
-
 from graphlib import CycleError, TopologicalSorter
 
 from grimp import ImportGraph

@@ -1,7 +1,5 @@
 """Runs every command with `--output json`, and lists the fields that each command prints."""
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Lists JSON fields by their paths, such as `.topics[].name: string`. No path has the name of a class."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 `public_surface.json` holds the released list; `test_public_surface.py` compares the two.
 """
 
-from __future__ import annotations
-
 import ast
 import dis
 import enum

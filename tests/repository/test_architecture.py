@@ -1,7 +1,5 @@
 """ARCHITECTURE.md shows the layers that the import contracts enforce, and names code that exists."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`make test-celery` excuses a failure only for one of three reasons."""
 
-from __future__ import annotations
-
 from interop.celery.verdicts import UNEXPLAINED, known_differences, verdicts
 
 

@@ -1,7 +1,5 @@
 """The modules of the compiled build avoid code that mypyc runs differently. See docs/development.md."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

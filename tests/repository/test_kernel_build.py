@@ -1,7 +1,5 @@
 """The record kernels are compiled wherever they can be, and a library never hides a change of its source."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

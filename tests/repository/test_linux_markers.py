@@ -1,7 +1,5 @@
 """A test that names a facility of Linux, itself or through a helper of its module, is skipped elsewhere."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

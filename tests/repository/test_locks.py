@@ -1,7 +1,5 @@
 """The lock files agree with pyproject.toml, and work with any package index."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

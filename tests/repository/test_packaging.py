@@ -1,7 +1,5 @@
 """The distribution has two packages, one containing the server, and runs outside the checkout."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Nothing is removed from the released public API."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

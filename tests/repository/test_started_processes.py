@@ -1,7 +1,5 @@
 """The check of the `cluster` marker sees any program, not only Python."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

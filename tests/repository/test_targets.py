@@ -1,7 +1,5 @@
 """Each test belongs to one target of the Makefile, and a test with processes is quick only by intent."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Project conventions that linters do not check: names and habits."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import re

@@ -1,7 +1,5 @@
 """The one way in which tests wait."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

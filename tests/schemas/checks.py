@@ -1,7 +1,5 @@
 """Parses and compares schemas that are given as JSON values, and changes such values at random."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from copy import deepcopy

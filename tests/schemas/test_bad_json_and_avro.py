@@ -1,7 +1,5 @@
 """Malformed, huge, deep, circular and exponential schemas get a result or one line, with bounded work."""
 
-from __future__ import annotations
-
 import json
 import sys
 from random import Random

@@ -1,7 +1,5 @@
 """JSON is stored as it is meant, or refused with its field. Another reader checks the stored bytes."""
 
-from __future__ import annotations
-
 import json
 import math
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The GUIDs of schemas."""
 
-from __future__ import annotations
-
 from hashlib import md5
 
 from kraft.schemas.identity import guid_of

@@ -1,7 +1,5 @@
 """Each schema that the registry takes can write and read a value."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from random import Random

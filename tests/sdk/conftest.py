@@ -1,7 +1,5 @@
 """The brokers of the SDK's tests. Tests share them, so each test needs its own topics and groups."""
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The budget of strangers, which all HTTP ports share."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip

@@ -4,8 +4,6 @@ The choice is greedy: `make test` gets the module that adds the most lines for e
 again, until its line coverage is within MAX_LOSS of that of all measured modules.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The modules that always run in `make test`, whatever their coverage."""
 
-from __future__ import annotations
-
 _UNMEASURED = (
     "tests/chaos/test_random_histories.py",
     "tests/cluster/",

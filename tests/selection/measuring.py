@@ -5,8 +5,6 @@ contexts need a tracer instead, which would multiply the CPU times that are bein
 child processes execute are not seen.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

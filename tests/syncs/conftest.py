@@ -1,7 +1,5 @@
 """A real folder that can lose power."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Simulates a power loss in a real folder, for code that uses the operating system's files directly."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """Finds each sync of a file or directory in the product's source, and removes one from the running code."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import importlib

@@ -7,8 +7,6 @@ notes the syncs that each test reaches. Each removal then runs in a fork, with t
 A failure without a power loss does not count, so a test that only counts syncs proves nothing.
 """
 
-from __future__ import annotations
-
 import mmap
 import multiprocessing
 import os

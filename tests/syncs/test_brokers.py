@@ -1,7 +1,5 @@
 """A running broker loses power, and with it everything that is not synced."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster

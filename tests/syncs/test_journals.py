@@ -1,7 +1,5 @@
 """A controller's journal after a power loss that takes everything unsynced."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from uuid import UUID

@@ -1,7 +1,5 @@
 """A broker's log directories after a power loss that takes everything unsynced."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from uuid import UUID

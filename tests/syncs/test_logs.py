@@ -1,7 +1,5 @@
 """What an operation on a log has achieved survives a power loss that takes everything unsynced."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """What a call has stored in the operating system's files survives a power loss."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The small files that a node writes durably survive a power loss that takes everything unsynced."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from uuid import UUID
 

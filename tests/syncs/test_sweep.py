@@ -1,7 +1,5 @@
 """Each sync of a file or directory is needed by a test, or has a comment that says why none can need it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

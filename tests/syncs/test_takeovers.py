@@ -1,7 +1,5 @@
 """A power loss during or after a takeover, a release or a discard."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Unpacks the directories that Apache Kafka has written, and runs commands and nodes on them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -4,8 +4,6 @@ A line of the input has the verb, the directories, and the number of the fatal c
 answer has the outcome, and the kinds of the changes so far. Each line gets a fork, which saves the imports.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

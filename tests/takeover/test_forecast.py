@@ -1,7 +1,5 @@
 """What the dry run foretells: deletions, space, and features that stop. Kafka may run meanwhile."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """The image takes over a volume of Kafka's with one further variable. `tmp_path` is the container's root."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Whose a directory is, and how Kafka's `meta.properties` and `server.properties` are read."""
 
-from __future__ import annotations
-
 import io
 import re
 import tarfile

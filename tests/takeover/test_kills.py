@@ -1,7 +1,5 @@
 """A kill before any change of the disk leaves Kafka's data usable, and the next attempt succeeds."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

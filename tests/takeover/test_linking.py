@@ -1,7 +1,5 @@
 """The shapes that Kafka's cleaner and a kill leave in a log, and the node's log that is built from each."""
 
-from __future__ import annotations
-
 from itertools import chain
 from pathlib import Path
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Nodes take over directories that Apache Kafka has written, and show what Kafka shows."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

@@ -1,7 +1,5 @@
 """The plan of a takeover: whose metadata count, which replicas may lead, and which settings stay."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """The dry run, and everything that prevents a takeover before any change."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

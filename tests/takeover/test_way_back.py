@@ -1,7 +1,5 @@
 """When a node refuses to start after Kafka, and what the previews of a release and a discard list."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The session with ZooKeeper gives all znodes, or one line, and leaves no thread behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Znodes become the metadata that Kafka itself shows, or stop the takeover."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

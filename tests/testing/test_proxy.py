@@ -1,7 +1,5 @@
 """The proxy: forwarding, disconnects, delays and caller identification."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

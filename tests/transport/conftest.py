@@ -1,7 +1,5 @@
 """Loopback servers and peers that close after the test, and events to wait on instead of sleeping."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """A closed TLS connection frees its buffers without the garbage collector, which may have frozen them."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

@@ -1,7 +1,5 @@
 """A server that closes while a caller connects."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """The transport carries the largest sizes that the config key tables allow."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """A slow peer is reached, a dead peer is dialled as often as ever, and slowness blames no certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Plain frames and channels."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The handshake and the session, without a socket and on a clock of the test's own."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from hypothesis import given

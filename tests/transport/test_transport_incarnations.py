@@ -1,7 +1,5 @@
 """Two processes with the same ids and the same secret: a restored copy beside its original."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

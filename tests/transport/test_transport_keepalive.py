@@ -1,7 +1,5 @@
 """Progress is a sign of life: slow wires keep their links, silent peers lose them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Calls, streams and notifications between a real server and a real peer on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

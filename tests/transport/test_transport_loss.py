@@ -1,7 +1,5 @@
 """Link loss through restart, crash, timeout, congestion or deliberate close."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Wire format: round trips, and rejection of all other input."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Names that take long to resolve."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Large messages are split into parts: reassembly, interleaving and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from typing import Any

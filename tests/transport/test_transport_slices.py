@@ -1,7 +1,5 @@
 """The payloads of replies: file ranges, memory, and missing bytes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Links over TLS: what they carry, whom they refuse, and the change from plain links."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Accepting and rejecting peers over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import decimal

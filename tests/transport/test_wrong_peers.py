@@ -1,7 +1,5 @@
 """A name has led a controller's link to another cluster's node, and then leads to the right node again."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Any

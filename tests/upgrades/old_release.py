@@ -1,7 +1,5 @@
 """Builds the wheel of an earlier commit from the repository's history, and runs its nodes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import sysconfig

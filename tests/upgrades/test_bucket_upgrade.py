@@ -1,7 +1,5 @@
 """A cluster upgrades with its bucket, and the old release's restore points come back."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.client.admin import Admin

@@ -1,7 +1,5 @@
 """Feature levels take effect in running nodes, and a node refuses what a newer release has written."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Nodes of this release and of the latest replace each other under load. An older cluster stops once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Commands to a share coordinator keep the bytes that brokers of 0.5.0 and 0.6.0 send and expect."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

@@ -1,7 +1,5 @@
 """The installed wheel works on Windows: the README's examples, a user's tests, and files beside a reader."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """`kraft-node dev -- COMMAND` works on Windows."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A user's test with the pytest fixture, which the installed wheel provides."""
 
-from __future__ import annotations
-
 import ctypes
 import re
 import socket

@@ -1,7 +1,5 @@
 """Runs a program in the background of a test."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tracks committed metadata as first reported by any controller, and checks that all controllers agree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

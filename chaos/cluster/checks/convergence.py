@@ -6,8 +6,6 @@ their markers alone. A replica's answer comes from its log, its transaction inde
 offset, as for a consumer.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager

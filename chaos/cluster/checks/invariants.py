@@ -5,8 +5,6 @@ identified by (base offset, leader epoch). Two logs that share a batch agree on 
 matching). A log with the truth's last batch therefore has the whole truth.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Protocol

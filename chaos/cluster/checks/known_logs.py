@@ -1,7 +1,5 @@
 """The invariants' model of logs: each replica's batches, and the committed batches."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Checking every replica after every event would dominate the run time. Instead, t
 `LocalReplica` are wrapped during a history to record changes. The production code is unaware of this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

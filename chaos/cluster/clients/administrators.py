@@ -1,7 +1,5 @@
 """Admin clients that change topics, partitions, configurations, leaders and replicas under load."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 

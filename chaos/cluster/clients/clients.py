@@ -1,7 +1,5 @@
 """Clients of a simulated cluster. Each runs the real SDK in its own process and records its events."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -5,8 +5,6 @@ Two guarantees are checked:
 - A partition belongs to one member at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Set
 from typing import Any, NamedTuple

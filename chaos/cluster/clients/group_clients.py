@@ -1,7 +1,5 @@
 """Members of groups: some read and commit, others copy what they read in transactions."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 

@@ -6,8 +6,6 @@ Group names are never reused, so a late request cannot affect another group. Com
 retry could take effect after the deletion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 

@@ -5,8 +5,6 @@ nothing. A broker with stale metadata answers for an earlier incarnation, and a 
 incarnation. Kafka behaves the same way.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from functools import partial

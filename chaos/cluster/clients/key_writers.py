@@ -1,7 +1,5 @@
 """Clients of a compacted topic: transactions overwrite and delete keys, and commit or abort."""
 
-from __future__ import annotations
-
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.clients.administrators import create_topic
 from chaos.cluster.clients.clients import ClientContext, SimulatedClient

@@ -1,7 +1,5 @@
 """A client whose requests are as large as the broker's defaults and the protocol allow."""
 
-from __future__ import annotations
-
 import contextlib
 
 from chaos.cluster.checks.invariants import ViolationError

@@ -3,8 +3,6 @@
 Some brokers do not know the topic yet, possibly including the transaction coordinator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

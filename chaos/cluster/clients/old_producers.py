@@ -1,7 +1,5 @@
 """Producers that mimic older client libraries: batch headers have no max timestamp."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The operator's client, which sends the admin requests that belong to a fault."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Clients that send small requests all the time, so that every fault meets records in flight."""
 
-from __future__ import annotations
-
 import contextlib
 
 from chaos.cluster.clients.clients import SimulatedClient, Writer

@@ -4,8 +4,6 @@ An acknowledged record must last as long as its incarnation and never appear in 
 history treats each incarnation as a separate topic whose offsets and readers start at 0.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The clients of a queue. `chaos.queues` has their behaviour, which runs with real processes too."""
 
-from __future__ import annotations
-
 import asyncio
 
 from chaos.cluster.clients.administrators import REPLICAS, create_topic

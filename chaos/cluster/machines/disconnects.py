@@ -1,7 +1,5 @@
 """Disconnects that take only some of a node's connections, as a wrong firewall rule or route does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from enum import Enum
 from typing import assert_never

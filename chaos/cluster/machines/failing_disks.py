@@ -1,7 +1,5 @@
 """A simulated machine with several disks, each of which can fail."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

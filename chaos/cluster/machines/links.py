@@ -4,8 +4,6 @@ Only the handshake and the keep-alive are omitted. `kraft.server.transport` itse
 messages, and multiplexes, answers, times out and cancels calls, streams and channels.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Tasks and futures are asyncio's own; this module only schedules them. A killed p
 even its `finally` blocks. A paused process defers its callbacks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from asyncio import events

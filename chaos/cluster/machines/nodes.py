@@ -3,8 +3,6 @@
 A process is built from the same parts as in `kraft.server.node`. Only the network, disk and clock differ.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import uuid

@@ -6,8 +6,6 @@ intervals. All intervals stay below the session timeout.
 All nodes apply the same records to the same images. Records and images are immutable, so nodes share them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache

@@ -5,8 +5,6 @@ keep-alives and heartbeats would. The connections of a dead process are reset, b
 sends no reset.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Simulated batches are small, so without this module no thread would ever write o
 indivisible event, inside which no race could show.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

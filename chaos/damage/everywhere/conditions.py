@@ -1,7 +1,5 @@
 """Draws the partition, the damage and the restarts of one history."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from chaos.cluster.plan import Plan

@@ -1,7 +1,5 @@
 """Tells from the bytes alone which batches of a replica the damage has left intact."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

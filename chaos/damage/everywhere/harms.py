@@ -1,7 +1,5 @@
 """What a failing disk does to one file."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

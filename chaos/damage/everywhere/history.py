@@ -7,8 +7,6 @@
 5. All replicas must be in sync, and serve what `Judge` demands: at once, and after one more restart.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace

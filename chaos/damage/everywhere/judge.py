@@ -11,8 +11,6 @@ The judge has two exceptions. The history itself stays within the elections' wai
 A batch without an entry counts as an intact copy only if recovery can find it; see `copies`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
 

@@ -1,7 +1,5 @@
 """Makes the batches of a history, and remembers each one that a leader has appended."""
 
-from __future__ import annotations
-
 import random
 import struct
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A disk whose medium can differ from its page cache."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from chaos.damage.storage import DamageableStorage

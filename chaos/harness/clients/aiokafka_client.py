@@ -1,7 +1,5 @@
 """The client roles, implemented with aiokafka."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import time

@@ -5,8 +5,6 @@ reader stops. A group member or copier continues until everything is committed. 
 library failed or hung, and a new process should take over.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import os

@@ -1,7 +1,5 @@
 """librdkafka through confluent-kafka. Its calls block, so every wait is short and checks `stop`."""
 
-from __future__ import annotations
-
 import functools
 import os
 import threading

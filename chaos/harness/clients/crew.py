@@ -3,8 +3,6 @@
 When a library fails, a new process resumes from the end of the journal.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The process announces its readiness once each kind of client has been served. It
 The load bypasses the run's proxy, which also carries Raft's messages, and would be saturated first.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -5,8 +5,6 @@ record numbers and offsets are stored as start and length. Millions of records t
 and a live reader need not handle each record.
 """
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

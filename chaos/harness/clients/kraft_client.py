@@ -1,7 +1,5 @@
 """The client roles, implemented with our own client."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Our own client in groups: a member that commits, and a transactional copier."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Mapping

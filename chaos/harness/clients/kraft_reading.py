@@ -1,7 +1,5 @@
 """Reading helpers shared by the roles of our client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from chaos.harness.clients.logins import login_of

@@ -1,7 +1,5 @@
 """The users of a secure run. No client is a super user, so ACLs decide each request."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from chaos.harness.clients.tasks import ClientRole, Task

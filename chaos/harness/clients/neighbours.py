@@ -3,8 +3,6 @@
 The process announces its readiness once all are connected. Their records are not judged.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

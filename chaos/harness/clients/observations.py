@@ -1,7 +1,5 @@
 """Live counts, latencies and waits of a run, taken from the clients' journals."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The task of one client process, passed as JSON on its command line."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from enum import StrEnum

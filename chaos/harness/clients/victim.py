@@ -4,8 +4,6 @@ Each second, the victim writes 100 small records and a large one to one partitio
 metadata ten times. Each kind of request has a connection of its own. The victim retries nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """The clients of a run and the topics they need."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base class of nemeses."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Collection
 from random import Random

@@ -1,7 +1,5 @@
 """A restarted controller that must catch up from a snapshot just when the majority depends on it."""
 
-from __future__ import annotations
-
 import asyncio
 
 from chaos.harness.nemeses.base import Nemesis

@@ -1,7 +1,5 @@
 """Wall clock skew."""
 
-from __future__ import annotations
-
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.skewed_node import set_offset
 

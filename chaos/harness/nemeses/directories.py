@@ -1,7 +1,5 @@
 """A log directory that fails while its broker runs. Brokers get a second directory for this nemesis."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

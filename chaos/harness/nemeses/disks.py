@@ -3,8 +3,6 @@
 Only one replica is ever damaged, always on a broker: Raft assumes that a controller never loses synced data.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path

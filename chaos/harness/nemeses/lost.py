@@ -1,7 +1,5 @@
 """A broker's machine that is lost for good, and the autopilot that replaces its replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Clients that wait for a quota or a slow link, at one broker. A victim at that broker must not starve."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import ClassVar
 

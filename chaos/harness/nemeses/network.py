@@ -1,7 +1,5 @@
 """Disconnect or slow links. An unreachable node must be treated as dead although it keeps running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import combinations
 

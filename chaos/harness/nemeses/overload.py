@@ -1,7 +1,5 @@
 """Saturates all brokers with a crowd of clients, alone or while a node is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Power losses, which may lose unsynced data."""
 
-from __future__ import annotations
-
 import asyncio
 
 from chaos.harness.nemeses.base import Nemesis

@@ -1,7 +1,5 @@
 """Processes that die, stop for a while, or are restarted in turn."""
 
-from __future__ import annotations
-
 import asyncio
 
 from chaos.harness.nemeses.base import Nemesis

@@ -1,7 +1,5 @@
 """All nemeses by name."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from chaos.harness.nemeses.base import Nemesis

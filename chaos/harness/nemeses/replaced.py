@@ -1,7 +1,5 @@
 """A broker that starts with a replaced disk while all other brokers are down."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

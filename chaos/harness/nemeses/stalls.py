@@ -1,7 +1,5 @@
 """A log directory that takes no writes for a while. A victim in the other directory must not starve."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Faults of the bucket, and the loss of everything but the bucket."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Collection

@@ -5,8 +5,6 @@
 3. The majority is now A, which missed the last records, and C, which has them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from random import Random

@@ -1,7 +1,5 @@
 """Creates and deletes topics of a thousand partitions alongside the clients' topics."""
 
-from __future__ import annotations
-
 from random import Random
 
 from chaos.harness.nemeses.base import Nemesis

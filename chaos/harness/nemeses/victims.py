@@ -1,7 +1,5 @@
 """Judges a fault by a victim: a modest client that the fault must not hold up."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 

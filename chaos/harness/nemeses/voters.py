@@ -1,7 +1,5 @@
 """A voter that is removed and added again, or that loses its disk. The quorum is dynamic from then on."""
 
-from __future__ import annotations
-
 import asyncio
 
 from chaos.harness.nemeses.base import Nemesis

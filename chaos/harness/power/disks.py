@@ -1,7 +1,5 @@
 """The disks of a cluster's nodes, each of which can lose its power."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

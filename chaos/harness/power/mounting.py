@@ -5,8 +5,6 @@ left behind, however the run ends. The module calls the kernel directly and need
 fusermount.
 """
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import os

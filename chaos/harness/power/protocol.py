@@ -1,7 +1,5 @@
 """The messages between the kernel and a file system in user space: FUSE 7.31 (linux/fuse.h)."""
 
-from __future__ import annotations
-
 import stat
 import struct
 from enum import IntEnum

@@ -4,8 +4,6 @@ Mounts a `Volume` and serves kernel requests sequentially. A line `NAME SEED` on
 triggers a power loss. The reply line gives the number of lost changes.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -5,8 +5,6 @@ is durable after fsync of the file, and its name after fsync of the directory. T
 stricter than most file systems. Pure: time and randomness are passed in.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The bucket of a run. Each restored cluster reads its predecessor's prefix, and writes to the next."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """A proxy on loopback that makes an S3 server fail. Requests pass unchanged, so their signatures hold."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -3,8 +3,6 @@
 The module does not use obstore, so its caller may still fork nodes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -8,8 +8,6 @@ that nobody has thought of. Each count has a name that leads to the code:
     data/events-N bytes             the size of the files in a directory. N stands for any number
 """
 
-from __future__ import annotations
-
 import gc
 import logging
 import re

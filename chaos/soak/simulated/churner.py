@@ -1,7 +1,5 @@
 """The client of a simulated soak: the churn of `chaos.soak`, with logins, tokens and quotas."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Judges the counts of a soak: nothing grows with age, and no restart or copy brings anything back."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@
 The first broker and the first controller never stop, since a restart would hide their leaks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from functools import partial

@@ -1,7 +1,5 @@
 """Planted leaks, which the soak must find."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.simulation.planting import Mutant

@@ -1,7 +1,5 @@
 """`kraft acls`: the permissions of principals."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

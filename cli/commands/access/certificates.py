@@ -1,7 +1,5 @@
 """`kraft certificates`: an authority in a folder, and the certificates of nodes and clients."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta

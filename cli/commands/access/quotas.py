@@ -1,7 +1,5 @@
 """`kraft quotas`: the rate limits of users, clients and addresses."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kraft users`: the users that log in with SCRAM."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Final
 

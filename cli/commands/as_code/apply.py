@@ -1,7 +1,5 @@
 """`kraft apply`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

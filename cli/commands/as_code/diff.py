@@ -1,7 +1,5 @@
 """`kraft diff`."""
 
-from __future__ import annotations
-
 from cli.commands.as_code.inputs import FileOptions, Files, Prune, wanted_resources
 from cli.commands.as_code.plan_views import show_plan
 from cli.frame.execution import DEGRADED

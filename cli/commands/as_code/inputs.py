@@ -1,7 +1,5 @@
 """Reads the files of `kraft diff` and `kraft apply`, and the passwords that those files name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path

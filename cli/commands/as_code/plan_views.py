@@ -1,7 +1,5 @@
 """Shows the plan of `kraft diff` and `kraft apply`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

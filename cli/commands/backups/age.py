@@ -1,7 +1,5 @@
 """The age of a backup, for every view that shows it."""
 
-from __future__ import annotations
-
 from cli.terminal.tables import Styled
 from kraft.admin.operations.backups.status import BackupSummary
 from kraft.admin.operations.safe_text import counted

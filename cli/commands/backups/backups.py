@@ -1,7 +1,5 @@
 """The verbs of `kraft backups`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reads a bucket without a cluster, with the settings that a node would have."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The warnings for a change of `object.storage.url`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """The arguments and flags of `kraft backups`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

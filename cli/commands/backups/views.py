@@ -1,7 +1,5 @@
 """The tables and lines of `kraft backups`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The tables of `kraft groups`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

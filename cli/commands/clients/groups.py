@@ -1,7 +1,5 @@
 """`kraft groups`: the lag, members and offsets of classic, KIP-848 and share groups."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from enum import StrEnum

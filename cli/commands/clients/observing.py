@@ -1,7 +1,5 @@
 """The flag --observe of the commands that show lag. Loads nothing of the groups until it is used."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Final
 

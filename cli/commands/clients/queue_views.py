@@ -1,7 +1,5 @@
 """The tables of `kraft queues`, and the cells that `kraft top` shares."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from cli.commands.clients.group_views import members_table, offset_cell, without_blanks

@@ -1,7 +1,5 @@
 """`kraft queues`: share groups as task queues, with their settings and dead letters."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """`kraft transactions`: finds and aborts transactions that hold up consumers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`kraft autopilot`: what the cluster does by itself, and why; `pause`, `resume` and `release`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Final
 

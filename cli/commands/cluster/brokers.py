@@ -1,7 +1,5 @@
 """`kraft brokers`: list, describe, drain and unregister."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

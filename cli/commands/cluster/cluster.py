@@ -1,7 +1,5 @@
 """`kraft cluster`: brokers, controllers, under-replicated partitions, and the diagnosis last."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """`kraft configs`: the configuration of a running cluster, and of files."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated, Final
 

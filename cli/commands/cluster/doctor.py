@@ -1,7 +1,5 @@
 """`kraft doctor`: findings, each with its next step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """`kraft elect`: preferred and unclean leader elections."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kraft features`: list, upgrade, downgrade and disable."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """`kraft join-token`: make a token before its cluster, and rotate the token of a running cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Shows and carries out the plan of `kraft log-dirs move`."""
 
-from __future__ import annotations
-
 from cli.frame.invocation import Invocation
 from cli.terminal.tables import Table, size
 from kraft.admin.operations.cluster.log_dir_changes import (

@@ -1,7 +1,5 @@
 """`kraft log-dirs`: the disks of the brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Arguments and options that the commands on the cluster share."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kraft quorum`: the controllers and their progress in the metadata log; `add` and `remove` change them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`kraft reassign`: plan, apply, status, wait and cancel."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

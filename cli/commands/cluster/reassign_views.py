@@ -1,7 +1,5 @@
 """The tables of `kraft reassign`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from cli.terminal.tables import Block, Cell, Fields, Heading, Styled, Table, ids, size

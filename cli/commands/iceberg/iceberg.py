@@ -1,7 +1,5 @@
 """`kraft iceberg`: the Iceberg tables of topics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`kraft sql`: queries over topics."""
 
-from __future__ import annotations
-
 import codecs
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prints the results of `kraft sql`."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from itertools import chain
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The prompt of `kraft sql`. An error or Ctrl-C ends only the current query."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Iterator

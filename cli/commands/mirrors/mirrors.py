@@ -1,7 +1,5 @@
 """The verbs of `kraft mirrors`. Each runs at the cluster that takes the copy."""
 
-from __future__ import annotations
-
 from msgspec.structs import asdict, replace
 
 from cli.commands.mirrors import options, views

@@ -1,7 +1,5 @@
 """The arguments and options of `kraft mirrors`, and their meaning."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated

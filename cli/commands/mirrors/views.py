@@ -1,7 +1,5 @@
 """The tables and lines of `kraft mirrors`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`kraft bench`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Annotated, Final

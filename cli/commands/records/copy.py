@@ -1,7 +1,5 @@
 """`kraft copy`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 The module `csv` does not fit here. It pulls its lines, and cannot wait for a pipe.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

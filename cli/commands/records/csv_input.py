@@ -1,7 +1,5 @@
 """Makes a record of each row of a CSV file. The value is a JSON object with the header's names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Infers the type of each CSV column from all of its cells, as DuckDB's `read_csv` does from a sample."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

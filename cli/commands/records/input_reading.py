@@ -1,7 +1,5 @@
 """Takes the input of `kraft produce` through its records. A file is checked before a record is written."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from io import BufferedIOBase, BytesIO

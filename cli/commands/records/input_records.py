@@ -1,7 +1,5 @@
 """Makes records of the lines and arguments of `kraft produce`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads files and pipes without blocking the event loop, and splits them into lines."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import os

@@ -1,7 +1,5 @@
 """The options that choose and decode records, for `consume`, `replay` and `copy`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Prints the records of `kraft consume`. A person gets marks in the text. A program gets only data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """`kraft produce`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes decoded records as text. Control characters are always escaped, and only a screen cuts values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Encodes the records of `kraft produce`, asks before tombstones, and writes or counts the records."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

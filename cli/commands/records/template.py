@@ -1,7 +1,5 @@
 """The templates of `kraft consume --template`, which have the directives of kcat and rpk."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

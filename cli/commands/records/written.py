@@ -1,7 +1,5 @@
 """Reports the records that `produce` and `replay` have written."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

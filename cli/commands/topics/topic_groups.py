@@ -1,7 +1,5 @@
 """The groups of a topic, for `kraft topics describe`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import astuple, replace

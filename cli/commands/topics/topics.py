@@ -1,7 +1,5 @@
 """`kraft topics`. Each verb that changes topics imports its operations, so that `list` starts sooner."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from fnmatch import fnmatchcase

@@ -4,8 +4,6 @@ A listener that one broker cannot serve is closed on all brokers, since its clie
 the cluster. A node that cannot start, or that has no listener left, closes its cluster.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

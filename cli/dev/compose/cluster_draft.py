@@ -1,7 +1,5 @@
 """Builds the plan of one cluster from its services."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ Nodes belong together if they name the same ZooKeeper or the same controller. No
 with the lowest id is the controller of such a cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

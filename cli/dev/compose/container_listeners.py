@@ -4,8 +4,6 @@ One listener cannot serve both sides, because this machine may not know the name
 A twin has the protocol, the stores and the logins of its original, except for unsigned tokens.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads Confluent's schema registry and REST proxy, whose work a broker does here."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """What Kafka's images do with a service's variables. The image of kraft-node reads those of all of them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Enum

@@ -1,7 +1,5 @@
 """Tells which services are Kafka's nodes, ZooKeeper, schema registries and REST proxies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from enum import Enum, auto

@@ -5,8 +5,6 @@ it advertises, as behind a proxy, or else a free port. A listener advertises the
 because the name of a container means nothing here.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from contextlib import suppress

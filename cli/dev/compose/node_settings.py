@@ -4,8 +4,6 @@ A node keeps the settings that clients can notice. `dev` replaces those for the 
 over loopback with a random secret, and those for directories.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the settings of a Kafka service, by the rules of the container image."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence

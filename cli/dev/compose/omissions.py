@@ -1,7 +1,5 @@
 """Names, in a few lines, the parts of a Compose file that have no effect under `dev`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final

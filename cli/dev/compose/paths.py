@@ -4,8 +4,6 @@ A path is the container's. It leads to the copy of a mounted file, or to nothing
 machine that happens to have the same name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

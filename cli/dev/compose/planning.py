@@ -1,7 +1,5 @@
 """Turns Compose files into clusters that have not started yet."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

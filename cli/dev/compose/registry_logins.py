@@ -1,7 +1,5 @@
 """Reads the users of a Confluent registry with Basic logins: a JAAS file, and Jetty's password file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Finds what a service's commands declare: the start of a broker, its files, topics and SCRAM users."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The image's defaults describe an open broker. They may therefore fill in a setti
 could have set it was read. Each function here yields a few words for each part that was not.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Sequence

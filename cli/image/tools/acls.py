@@ -1,7 +1,5 @@
 """`kafka-acls`: --list, --add and --remove."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Collection, Iterable

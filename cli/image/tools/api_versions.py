@@ -1,7 +1,5 @@
 """`kafka-broker-api-versions`: the requests that each broker serves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cli.image.tools.frame import ToolParser, client_settings, connected, run_tool

@@ -1,7 +1,5 @@
 """The part of `kafka-configs` for users, clients and addresses: quotas, and SCRAM credentials."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from itertools import groupby

@@ -1,7 +1,5 @@
 """`kafka-cluster`: `cluster-id`, `list-endpoints` and `unregister`."""
 
-from __future__ import annotations
-
 from cli.image.tools.endpoints import CONTROLLERS, entered
 from cli.image.tools.frame import ToolParser, run_connected, run_tool
 from cli.image.tools.java_text import table

@@ -1,7 +1,5 @@
 """`kafka-configs`: --describe and --alter. `client_configs` has the users, clients and addresses."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Sequence

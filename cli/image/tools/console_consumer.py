@@ -1,7 +1,5 @@
 """`kafka-console-consumer`: prints the records of a topic."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

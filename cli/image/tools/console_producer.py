@@ -1,7 +1,5 @@
 """`kafka-console-producer`: writes each line of the standard input as a record."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

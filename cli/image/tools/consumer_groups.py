@@ -4,8 +4,6 @@ Kafka's tool reports a missing or an active group on the standard output, and ex
 `set -e` rely on that, so this tool does the same. Any other failure has the status 1.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from typing import Final

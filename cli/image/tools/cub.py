@@ -1,7 +1,5 @@
 """`cub kafka-ready` and `ub kafka-ready` of Confluent's images: wait for a number of brokers."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cli.image.tools.frame import ToolParser, client_settings, connected, run_tool

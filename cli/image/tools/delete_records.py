@@ -1,7 +1,5 @@
 """`kafka-delete-records`: deletes the records before the offsets of a file."""
 
-from __future__ import annotations
-
 from cli.image.tools.frame import ToolParser, run_connected
 from cli.image.tools.partition_files import ListedPartition, read_partitions
 from kraft.admin.operations.errors import OperationError

@@ -1,7 +1,5 @@
 """`dub` and `ub` of Confluent's images: the checks and waits that start scripts use."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import socket

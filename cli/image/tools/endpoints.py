@@ -1,7 +1,5 @@
 """Enters a cluster through a broker or, with --bootstrap-controller, through a controller (KIP-919)."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """`kafka-features describe`."""
 
-from __future__ import annotations
-
 from cli.image.tools.frame import ToolParser, run_connected
 from cli.image.tools.java_text import MISSING
 from kraft.admin.operations.cluster.features import list_features

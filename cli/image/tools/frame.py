@@ -1,7 +1,5 @@
 """The flags, the connection and the exit status that Kafka's tools share."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

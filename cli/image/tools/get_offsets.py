@@ -1,7 +1,5 @@
 """`kafka-get-offsets`: the offsets of partitions at a time, or at an end of their logs."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """`kafka-consumer-groups --describe`: the tables of a group's offsets, members and state."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterable, Sequence

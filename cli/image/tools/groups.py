@@ -1,7 +1,5 @@
 """`kafka-groups --list`: the groups of all types."""
 
-from __future__ import annotations
-
 from cli.image.tools.frame import ToolParser, run_connected
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import GroupDetails, list_groups

@@ -1,7 +1,5 @@
 """Formats values as Kafka's tools print them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """`kafka-leader-election`: preferred and unclean elections."""
 
-from __future__ import annotations
-
 import argparse
 
 from cli.image.tools.frame import ToolParser, run_connected

@@ -1,7 +1,5 @@
 """`kafka-log-dirs --describe`: the sizes of the replicas in each directory, as JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """`kafka-metadata-quorum describe`, with --status or --replication."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """`nc`, as health checks use it: `nc -z HOST PORT`, or an exchange such as `echo ruok | nc HOST PORT`."""
 
-from __future__ import annotations
-
 import argparse
 import socket
 import sys

@@ -1,7 +1,5 @@
 """`kafka-consumer-groups --reset-offsets`."""
 
-from __future__ import annotations
-
 import argparse
 import csv
 import sys

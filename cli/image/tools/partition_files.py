@@ -1,7 +1,5 @@
 """Reads the JSON files in which Kafka's tools take a list of partitions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Literal
 

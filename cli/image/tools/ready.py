@@ -3,8 +3,6 @@
 A health check runs every few seconds. Importing `argparse` and `http.client` would double its CPU time.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from typing import Final

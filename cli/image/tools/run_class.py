@@ -1,7 +1,5 @@
 """`kafka-run-class`, for the classes of the tools that this image has."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Final
 

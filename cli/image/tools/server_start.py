@@ -1,7 +1,5 @@
 """`kafka-server-start [-daemon] FILE [--override KEY=VALUE]`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`kafka-server-stop`: asks the container's nodes to stop."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

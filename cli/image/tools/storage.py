@@ -1,7 +1,5 @@
 """`kafka-storage random-uuid` and `kafka-storage format`, for the node that the container describes."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

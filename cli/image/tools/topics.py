@@ -1,7 +1,5 @@
 """`kafka-topics`: --list, --describe, --create, --alter and --delete."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final

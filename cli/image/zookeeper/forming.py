@@ -1,7 +1,5 @@
 """Builds the configuration of a broker whose file names a ZooKeeper, and no controller."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import socket

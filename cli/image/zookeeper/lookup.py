@@ -1,7 +1,5 @@
 """Finds the brokers of a tool that is given only `--zookeeper`, as Kafka's tools were before 3.0."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing, suppress
 from typing import Final

@@ -8,8 +8,6 @@
 A chroot becomes a suffix of the first step, since nobody creates the chroot's znode.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import socket

@@ -6,8 +6,6 @@ the brokers of the other stop. A cluster with records prevails over an empty one
 has served for longer prevails, so that a broker that starts on a foreign volume stops nobody.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
 from typing import Final

@@ -4,8 +4,6 @@ kazoo on its own would connect again, perhaps with a new session. A broker could
 that it believes to hold. kazoo also keeps to itself why a connection fails. So this module connects.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket

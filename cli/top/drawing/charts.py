@@ -1,7 +1,5 @@
 """Bar charts of block characters. The newest value is on the right."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Declares the columns of a table, and fits them into a width."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Builds styled lines. All text passes through `line` or `painted`, which escape it and read no markup."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence

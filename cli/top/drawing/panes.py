@@ -1,7 +1,5 @@
 """The scrolling part of a view: a table or a text. A pane formats only its visible lines."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Sequence
 

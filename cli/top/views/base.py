@@ -1,7 +1,5 @@
 """The base of all views, and the services that a view can use."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Callable, Hashable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The configs of a topic or a broker."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Sequence

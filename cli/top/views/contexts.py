@@ -1,7 +1,5 @@
 """The named clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The cluster at a glance: symptoms, traffic, brokers, busy topics, large lags, and elections."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from heapq import nlargest

@@ -1,7 +1,5 @@
 """The findings of `kraft doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

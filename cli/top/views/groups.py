@@ -1,7 +1,5 @@
 """The groups, and the lag and the members of one group."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """How busy each broker is, and with what."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

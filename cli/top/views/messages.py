@@ -1,7 +1,5 @@
 """Finds and tails the records of a topic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from typing import Final

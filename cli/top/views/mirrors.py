@@ -1,7 +1,5 @@
 """The mirrors, and the topics of one mirror."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final

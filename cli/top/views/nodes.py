@@ -1,7 +1,5 @@
 """The brokers and controllers, and the elections among them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

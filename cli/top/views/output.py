@@ -1,7 +1,5 @@
 """Runs a command on a thread, through the code of the command line, and shows its output."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Iterator, Sequence

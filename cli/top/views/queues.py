@@ -1,7 +1,5 @@
 """The queues, and the tasks of one queue."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final

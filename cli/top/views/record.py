@@ -1,7 +1,5 @@
 """One record with its key, headers and value."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the `/` prompt of the messages view. Each `name=value` stands for a flag of `kraft consume`."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Final

@@ -1,7 +1,5 @@
 """The topics, and the partitions of one topic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

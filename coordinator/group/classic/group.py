@@ -1,7 +1,5 @@
 """A classic group's members and state (Kafka's `ClassicGroup`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

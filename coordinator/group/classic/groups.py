@@ -5,8 +5,6 @@ the last written generation. Error codes and their order follow Kafka's `GroupMe
 `ClassicGroup`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Counts and limits the memory of classic members, over all groups of a broker."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

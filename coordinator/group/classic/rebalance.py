@@ -8,8 +8,6 @@ Heartbeat responses (REBALANCE_IN_PROGRESS) make members rejoin. Cooperative mem
 meanwhile, which makes no difference to the coordinator. Source: Kafka's `GroupMetadataManager.classicGroup…`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, assert_never
 

@@ -6,8 +6,6 @@ Every version of `ConsumerProtocolSubscription` starts like this. Clients write 
 be malformed.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from typing import Final

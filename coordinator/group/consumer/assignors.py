@@ -3,8 +3,6 @@
 Both are pure and deterministic: equal members, topics and previous assignments give equal results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import islice

@@ -12,8 +12,6 @@ A group is assigned at most once in its assignment interval (KIP-1263). The time
 stored, so a new coordinator may assign at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from math import inf
 from typing import Final

@@ -5,8 +5,6 @@ waiting for other members. SyncGroup returns the current assignment, and heartbe
 Error codes and their order follow Kafka's `GroupMetadataManager.classicGroup…ToConsumerGroup`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

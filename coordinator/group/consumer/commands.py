@@ -1,7 +1,5 @@
 """Commands and replies of KIP-848 groups, independent of API versions."""
 
-from __future__ import annotations
-
 import msgspec
 
 from coordinator.group.consumer.members import ConsumerMember, CurrentAssignment, PartitionSet

@@ -1,7 +1,5 @@
 """The configuration of KIP-848 groups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A KIP-848 group with the changes of the decision in progress."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

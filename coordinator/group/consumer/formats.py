@@ -19,8 +19,6 @@
 Source: Kafka's `ConsumerGroup*Key.json` and `ConsumerGroup*Value.json`, `GroupCoordinatorRecordHelpers`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable
 from enum import IntEnum

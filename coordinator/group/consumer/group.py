@@ -1,7 +1,5 @@
 """The state of a KIP-848 group, which only records change (Kafka's `ConsumerGroup`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, KeysView, MutableMapping
 from itertools import chain

@@ -1,7 +1,5 @@
 """The KIP-848 groups of one shard."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from math import inf
 

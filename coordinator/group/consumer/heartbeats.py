@@ -3,8 +3,6 @@
 Error codes and their order follow Kafka's `GroupMetadataManager.consumerGroupHeartbeat`.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from coordinator.group.consumer.commands import ConsumerHeartbeat

@@ -1,7 +1,5 @@
 """The subscription and the current assignment of a KIP-848 member."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from operator import itemgetter

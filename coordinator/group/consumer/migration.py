@@ -7,8 +7,6 @@ An empty group converts as soon as a member of the other protocol joins. Source:
 `GroupMetadataManager.convertToConsumerGroup`, `convertToClassicGroup`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

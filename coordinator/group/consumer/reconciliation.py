@@ -11,8 +11,6 @@ never has two owners. A member keeps its epoch while it must revoke, so no two m
 same epoch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import assert_never
 

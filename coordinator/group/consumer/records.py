@@ -1,7 +1,5 @@
 """The changes of a KIP-848 group, one record type each. A change without a value is a tombstone."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

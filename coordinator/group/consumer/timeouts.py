@@ -1,7 +1,5 @@
 """The deadlines of KIP-848 members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple

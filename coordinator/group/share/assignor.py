@@ -1,7 +1,5 @@
 """The assignor `simple` of share groups (KIP-932): even first, sticky second."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Commands and replies of share groups, independent of API versions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

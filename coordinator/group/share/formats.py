@@ -16,8 +16,6 @@
 Source: Kafka's `ShareGroup*Key.json` and `ShareGroup*Value.json`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from enum import IntEnum

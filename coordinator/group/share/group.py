@@ -1,7 +1,5 @@
 """A share group, as its records describe it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The share groups (KIP-932) of one shard: their members, sessions, and topics in the share coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 

@@ -6,8 +6,6 @@
 4. Give the member its target. Members share partitions, so nobody has to revoke a partition first.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from coordinator.group.consumer.members import JOINING, LEAVING, PartitionSet

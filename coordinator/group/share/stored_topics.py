@@ -1,7 +1,5 @@
 """Moves a share group's topics between initializing, initialized and deleting."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Sends each format through a topic that validates schema ids. No two serializers share a cache."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """An order that refers to its customer, in each format."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Only a run of all clients against kraft-node writes the page. The exit status is 1 if a step fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -1,7 +1,5 @@
 """Key stores and properties files for Java's clients, made as their users make them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

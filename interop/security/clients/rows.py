@@ -1,7 +1,5 @@
 """The rows and columns of the table: clients, and ways to connect."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

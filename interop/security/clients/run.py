@@ -1,7 +1,5 @@
 """Prepares a server for the clients, runs a client's cases, and judges the outcomes."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Runs the cases of a secured run with this project's SDK."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import kraft.sync

@@ -3,8 +3,6 @@
 The exit status is 1 if an answer differs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -4,8 +4,6 @@ An answer is one line, such as `own high_watermark; foreign partitions.error_cod
 An entry begins with its role, and `*` is the response itself. Zero codes and empty values are left out.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Callable
 from functools import cache

@@ -3,8 +3,6 @@
 Apache Kafka checks none of these deeds, or lacks them, so each names a test instead of a recorded answer.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Writes docs/security/matrix.md."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby

@@ -4,8 +4,6 @@ Each principal has its own topics, groups and transactional ids, named `PRINCIPA
 the roles that begin with `own`, and none that begins with `foreign`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

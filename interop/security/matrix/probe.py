@@ -1,7 +1,5 @@
 """A row of the matrix: one request, in some versions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

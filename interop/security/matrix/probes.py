@@ -3,8 +3,6 @@
 Listings come first, and deletions last. Requests that concern the whole cluster are valid but change nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any

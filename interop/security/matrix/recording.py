@@ -1,7 +1,5 @@
 """Stores Apache Kafka's answers, and compares other answers with them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

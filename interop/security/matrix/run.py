@@ -1,7 +1,5 @@
 """Sends every probe as every principal to one server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Creates, as the super user, the resources that one principal's requests name."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The console as an aiohttp application: the page, its files and the API, behind the guard."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing

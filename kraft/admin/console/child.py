@@ -1,7 +1,5 @@
 """The program that runs a node's console. `kraft.server.gateway.process` describes its connections."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -3,8 +3,6 @@
 The names that begin with `kafka_` are kafka_exporter's, as on a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 

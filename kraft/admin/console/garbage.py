@@ -5,8 +5,6 @@ objects in a reference cycle, and holds a quarter of a megabyte. By their number
 connections would pile up before the first collection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """Checks a request's caller, Host, Origin and size, in a node and in `kraft console` alike."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The values that a node hands to its console's process: at the start, and in the headers of requests."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

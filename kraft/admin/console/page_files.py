@@ -4,8 +4,6 @@ The page names all modules, so a browser need not discover them import by import
 checksum of all files, so a browser keeps the files until a file changes.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from pathlib import Path, PurePosixPath

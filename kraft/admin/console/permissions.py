@@ -1,7 +1,5 @@
 """The interfaces by which a security layer gives the console its users and their permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, Protocol
 

@@ -1,7 +1,5 @@
 """Keeps previewed changes, so that exactly the previewed plan is applied, and at most once."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Coroutine

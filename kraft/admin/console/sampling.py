@@ -1,7 +1,5 @@
 """Runs one watcher for all pages, and only while pages poll."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

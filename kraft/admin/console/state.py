@@ -1,7 +1,5 @@
 """A console's options, and the state that its requests share."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

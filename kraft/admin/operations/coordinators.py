@@ -3,8 +3,6 @@
 A broker whose version of a request takes only one id gets a request for each id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The failure of an operation: its kind, its reason, and the next step."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Iterator

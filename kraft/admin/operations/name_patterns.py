@@ -1,7 +1,5 @@
 """Matches names against patterns such as `orders.*`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase

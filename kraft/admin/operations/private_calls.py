@@ -1,7 +1,5 @@
 """Sends the calls of `kafkawire.private`, which Apache Kafka does not serve."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kafkawire.apis import ApiKey

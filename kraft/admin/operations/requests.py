@@ -5,8 +5,6 @@ express the request. `codes` lists a response's error codes: a transient code ca
 The last response is returned either way, so the caller still checks the codes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Keeps text from a cluster inert in a terminal and in a spreadsheet."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

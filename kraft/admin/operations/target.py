@@ -1,7 +1,5 @@
 """The cluster that operations act on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The keys are those of Java's client (KIP-768, KIP-1139) and of librdkafka. No error shows a secret or a token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

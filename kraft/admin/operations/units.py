@@ -1,7 +1,5 @@
 """Reads and writes durations, sizes and times as people do. A parser raises OperationError."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Finds out why the first connection to a cluster has failed."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Final

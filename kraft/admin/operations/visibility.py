@@ -3,8 +3,6 @@
 Only a principal that may describe every name may describe a made-up name. Nothing is created by asking.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.access.acls import ANY, AclOperation, PatternType, ResourceType

@@ -1,7 +1,5 @@
 """The transport's part inside a Celery worker: what a channel cannot see or do through kombu alone."""
 
-from __future__ import annotations
-
 import sys
 from importlib.util import find_spec
 

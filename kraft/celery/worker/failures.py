@@ -1,7 +1,5 @@
 """Marks a task that has become a dead letter as failed, so that nobody waits for its result."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery import signals, states

@@ -4,8 +4,6 @@ Each pool has a waiting line of its own, from which a task cannot be taken back.
 empty. The lock of a task is therefore checked at the task's start, and an urgent task passes the others.
 """
 
-from __future__ import annotations
-
 import heapq
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The bootstep that joins a worker's consumer to the channel of its tasks."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import ExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the error for a task's dead letter. Celery rejects a message without a reason."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Any
 

@@ -4,8 +4,6 @@ The address also names the topic. A program that forwards a record with its head
 from no group of the next topic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

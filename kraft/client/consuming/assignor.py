@@ -1,7 +1,5 @@
 """Kafka's `RangeAssignor`: each member gets a consecutive range of each topic's partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

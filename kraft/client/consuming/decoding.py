@@ -4,8 +4,6 @@ A broker lists the aborted transactions that overlap the fetched range. The clie
 (KIP-98).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ partitions that have changed. The session serves only the steady state: after an
 metadata, fetches list all partitions again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

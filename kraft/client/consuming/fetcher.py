@@ -6,8 +6,6 @@ epoch of the last record is validated against the new leader's log. This detects
 election (KIP-320).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

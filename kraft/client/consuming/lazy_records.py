@@ -1,7 +1,5 @@
 """A sequence of fetched records that decodes a batch when a record of that batch is accessed."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import cast, overload

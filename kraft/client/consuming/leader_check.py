@@ -4,8 +4,6 @@ A broker that is disconnected from its cluster answers fetches without an error,
 leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ With `range`, a member revokes all its partitions before it rejoins. With `coope
 rejoins with its partitions, revokes the partitions that it was not assigned again, and rejoins once more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

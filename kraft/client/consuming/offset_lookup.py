@@ -1,7 +1,5 @@
 """Looks up offsets at partition leaders: earliest, latest, by timestamp, or the end of an epoch."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

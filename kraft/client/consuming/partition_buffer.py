@@ -1,7 +1,5 @@
 """The fetcher's state of one assigned partition: its position, and the records fetched ahead."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

@@ -1,7 +1,5 @@
 """A consumer of whole topics, without a group."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Collection

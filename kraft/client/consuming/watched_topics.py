@@ -1,7 +1,5 @@
 """Keeps the metadata of a consumer's topics fresh, and matches a pattern against the cluster's topics."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The unacknowledged batches of one partition, in order, and their sequence numbers."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 

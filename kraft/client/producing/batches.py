@@ -1,7 +1,5 @@
 """Pending records of one partition: collected into a batch, encoded once, acknowledged together."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Generator, Iterator

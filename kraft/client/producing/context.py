@@ -1,7 +1,5 @@
 """The settings and callbacks that the lanes and the dispatcher of one producer share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import msgspec

@@ -5,8 +5,6 @@ one request. Lanes that lack a producer id, a leader or a connection, or that mu
 are *held* together by one task. When the task ends, its lanes are due again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict, deque

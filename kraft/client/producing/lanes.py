@@ -12,8 +12,6 @@ Batches that were sent already fail with an unknown outcome: the new cluster may
 them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

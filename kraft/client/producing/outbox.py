@@ -1,7 +1,5 @@
 """The record accumulator of all producers: partitioning, a lane per partition, and a bounded buffer."""
 
-from __future__ import annotations
-
 import asyncio
 import operator
 import time

@@ -1,7 +1,5 @@
 """The hashes by which Kafka's clients map a key to a partition."""
 
-from __future__ import annotations
-
 import zlib
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Maps keys to the same partitions as Kafka's Java client."""
 
-from __future__ import annotations
-
 from kafkawire.kernels import murmur
 
 

@@ -1,7 +1,5 @@
 """Builds a transactional producer's requests to coordinators, and extracts the responses' errors."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import groupby
 

@@ -5,8 +5,6 @@ credentials are read anew for each token, so that rotated keys count, and no tok
 botocore would name each of those sessions after the current time. A process therefore chooses the name once.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

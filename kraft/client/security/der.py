@@ -1,7 +1,5 @@
 """Cuts ASN.1's DER encoding into elements."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -3,8 +3,6 @@
 Both sides call `gssapi.raw`. The library's classes hold back an error until their next call.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from enum import IntEnum

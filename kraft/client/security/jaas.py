@@ -3,8 +3,6 @@
 Errors give a line number, and never the text, which holds passwords.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ A file has a header, entries, and a SHA-1 digest over the password and all bytes
 is a trusted certificate, or a private key with its certificate chain.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final, NamedTuple

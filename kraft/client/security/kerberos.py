@@ -4,8 +4,6 @@ Tickets come from a ticket cache, which `kinit` fills, or from a keytab. With a 
 renews them in a cache in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

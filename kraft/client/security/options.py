@@ -1,7 +1,5 @@
 """The types that describe a secured connection. Plaintext clients load no other module of this package."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from ssl import SSLContext

@@ -1,7 +1,5 @@
 """The SASL mechanisms with a password: PLAIN (RFC 4616) and SCRAM (RFC 5802, RFC 7677)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os

@@ -1,7 +1,5 @@
 """Finds the proxy for an identity provider's URL: in Java's properties, else in the usual variables."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Decides which redirects of an identity provider are followed."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import urljoin, urlsplit
 

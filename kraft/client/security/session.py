@@ -1,7 +1,5 @@
 """The SASL session of one connection, which is renewed before the broker lets it expire (KIP-368)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Turns key stores and trust stores into PEM text. A file's content tells its format: PEM, PKCS12 or JKS."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import re

@@ -1,7 +1,5 @@
 """Builds TLS contexts from key stores and trust stores, and explains failed handshakes."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

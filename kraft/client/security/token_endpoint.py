@@ -1,7 +1,5 @@
 """Gets tokens by OAuth's client credentials grant (RFC 6749, section 4.4). No error shows a secret."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

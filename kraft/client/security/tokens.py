@@ -1,7 +1,5 @@
 """The SASL mechanism OAUTHBEARER (RFC 7628, KIP-255), with tokens from a user's function."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import inspect

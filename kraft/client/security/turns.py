@@ -3,8 +3,6 @@
 An executor does not suit them: they would use up the threads for name lookups, and delay the program's exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from _thread import RLock  # gevent leaves this kind of lock as it is

@@ -11,8 +11,6 @@ A fetch may acquire as many records as it asks for, so a waiting fetch ties up c
    piece for the first rank that has records. A session that is held back gets at most a watch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 

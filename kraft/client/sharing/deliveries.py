@@ -1,7 +1,5 @@
 """Turns the acquired offsets of a ShareFetch response into deliveries (KIP-932)."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence

@@ -14,8 +14,6 @@ as the locks allow. Only after that does the old connection re-authenticate, whi
 of connections. If that fails too, no connection can renew the locks, and they are lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -15,8 +15,6 @@ A worker without free capacity sends no fetch, so only a renewal tells that work
 therefore renewed several times within the grace.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from time import monotonic

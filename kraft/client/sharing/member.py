@@ -12,8 +12,6 @@ All decisions are made in `_step`, which runs once in each pass of the event loo
 outcomes of one pass therefore share a request. The member has no thread, and no state outside its object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import logging

@@ -4,8 +4,6 @@ Each heartbeat names the topics, so each response has the whole assignment. A lo
 Locks belong to share sessions, so a member that was expelled keeps its records, and joins again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging

@@ -7,8 +7,6 @@ An empty rank at kraft-node has a watch, and costs the later ranks no time. Apac
 earlier ranks are asked again before each fetch of a later rank.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import NamedTuple

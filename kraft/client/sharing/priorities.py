@@ -1,7 +1,5 @@
 """The ranks by which a member orders its topics, and the names of priority topics."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

@@ -1,7 +1,5 @@
 """Builds the requests of one share session, and counts its epochs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Finds the leader of each assigned partition, and rests the partitions whose fetches fail."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

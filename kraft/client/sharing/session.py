@@ -9,8 +9,6 @@ the connection is closed, and the locks are in doubt or lost (see `locks`). A re
 so the session moves to a new connection before its login expires (see `handover`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Applies the changes of one draft: deletes replaced and truncated rows, and completes partial updates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial, reduce

@@ -5,8 +5,6 @@ has only the values of the key's columns, as text. Identities are not stored, bu
 they also work for the rows of older releases. A key that cannot be decoded is compared as bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from decimal import MAX_PREC, Context, Decimal

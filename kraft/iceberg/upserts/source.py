@@ -5,8 +5,6 @@ with the time of the last affected event, and is reported until the table has no
 snapshot of the source replaces all rows, and so ends the warnings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Final, NamedTuple

@@ -6,8 +6,6 @@ a line in `_error` for each placeholder, and is replaced by a complete row if an
 values. Otherwise the lines stay, so that no reader takes the placeholder for data.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import uuid

@@ -4,8 +4,6 @@ A version is a row or a deletion. The database has the versions of a draft, and 
 keys. It has only digests of the keys, so that all versions are equally small and no key reaches the disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterable, Iterator

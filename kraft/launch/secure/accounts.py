@@ -1,7 +1,5 @@
 """Gives a running cluster SCRAM users and ACLs, by Kafka's requests. Requests raise KafkaError."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import Collection, Iterable, Mapping

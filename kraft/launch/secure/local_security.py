@@ -5,8 +5,6 @@ their environment. The launcher creates the other users after the start. So a cl
 secure, and no change of users or ACLs locks the launcher out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

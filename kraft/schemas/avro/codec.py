@@ -1,7 +1,5 @@
 """Prepares a schema for fastavro, which encodes and decodes values. Needs the extra `avro`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Judges two Avro schemas by the rules of Java's `SchemaCompatibility`, and warns of altered values."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable
 from typing import Any, Final

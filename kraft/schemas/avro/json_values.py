@@ -9,8 +9,6 @@ always chooses a union's branch.
 No conversion guesses. JSON that could stand for two values is refused, with the path of its field.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

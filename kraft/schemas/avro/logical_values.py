@@ -3,8 +3,6 @@
 Each function raises ValueError or ArithmeticError for a value that its type cannot hold.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import date, datetime, time

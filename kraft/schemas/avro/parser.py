@@ -4,8 +4,6 @@ No Python library gives Java's results. Apache's `avro` accepts defaults of the 
 fastavro refuse a name that is used before its definition, and print another text, which gives another GUID.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from decimal import Decimal

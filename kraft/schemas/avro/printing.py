@@ -1,7 +1,5 @@
 """Prints an Avro schema as Java's `Schema.toString` does. A type is defined at its first use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

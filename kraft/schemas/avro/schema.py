@@ -1,7 +1,5 @@
 """An Avro schema of a registry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Self
 

@@ -4,8 +4,6 @@ A union's value has its branch as a label, bytes are texts in Latin-1, and logic
 form. fastavro's readers do not tell which branch a writer chose.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Iterator, Sequence

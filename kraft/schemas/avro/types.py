@@ -1,7 +1,5 @@
 """The parsed form of an Avro schema, and the rules for names that checks and decoders share."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ A change is refused unless a rule shows that it is safe. Confluent's rules allow
 get warnings: a newly required property with a default, overlapping branches of `oneOf`, and another `format`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final
 

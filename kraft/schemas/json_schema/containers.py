@@ -1,7 +1,5 @@
 """The rules for the properties of objects and the items of arrays."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from kraft.schemas.comparison import Rule, descend, placed, warning

@@ -1,7 +1,5 @@
 """The state and the wording that the rules of one check share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Checks keywords against their draft's metaschema, and translates them to draft 2020-12."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ its own anchor `item`. Then the items of `list` are numbers on one way, and text
 Nodes have plain references only. So a node is copied for each set of anchors with which a check can arrive.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from kraft.schemas.json_schema.nodes import ANYTHING, NOTHING, Node

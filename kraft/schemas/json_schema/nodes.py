@@ -1,7 +1,5 @@
 """The parsed form of a JSON Schema: a graph of constraints, without references or differences of drafts."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from decimal import MAX_PREC, Context, Decimal

@@ -1,7 +1,5 @@
 """Turns JSON Schemas into a graph of nodes. A `$ref` leads into the given texts, and is never fetched."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Matches the patterns of a schema in linear time. Python's `re` can take exponential time."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

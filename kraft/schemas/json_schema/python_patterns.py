@@ -7,8 +7,6 @@ The library `regex` takes over where `re` refuses the translation, as for a look
 It does not match all patterns, because it unrolls counts: `(a{999}){999}` would take much memory.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The rules for keywords without subschemas: a reader may only loosen types, enums, bounds and patterns."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from typing import Any, Final
 

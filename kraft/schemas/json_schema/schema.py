@@ -1,7 +1,5 @@
 """A JSON Schema of a registry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Self

@@ -5,8 +5,6 @@ registry has accepted the schema. jsonschema then applies the parsed constraints
 2020-12. Numbers are exact: 19.99 is a multiple of 0.01.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from decimal import Decimal

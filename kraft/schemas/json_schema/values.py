@@ -1,7 +1,5 @@
 """Describes the values that fit several nodes at once. Each statement holds for all of those values."""
 
-from __future__ import annotations
-
 import math
 from functools import cached_property
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Keys are compared by their meaning: a tombstone may have another order of fields, or another `magic`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

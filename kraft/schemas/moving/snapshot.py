@@ -1,7 +1,5 @@
 """Collects the versions and configs of another registry, and orders them for their adoption."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -4,8 +4,6 @@ The rules have Confluent's names, which lead from the writer to the reader. In a
 the new version adds is therefore MESSAGE_REMOVED. Problems and remedies speak of the old and the new version.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice

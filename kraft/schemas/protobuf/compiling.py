@@ -1,7 +1,5 @@
 """Compiles a file with its imports. Each file is .proto text, or a FileDescriptorProto in base64."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ refuses such an option without its import, or with a value of another shape. No 
 a message's bytes. Confluent's own options stay, since clients read tags and rules from them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads names and structure from file descriptors."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 
 from google.protobuf.descriptor_pb2 import (

@@ -5,8 +5,6 @@
 - Their `tags` may get a list, where protoc wants one assignment for each tag.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

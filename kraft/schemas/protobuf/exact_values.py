@@ -5,8 +5,6 @@ for a message, and reads `9007199254740993.0` through a double. Each function re
 reads exactly, or raises ValueError with the field's path. Other mistakes are left to the parser.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Any, Final, NoReturn

@@ -1,7 +1,5 @@
 """The fields of a file and of its imports, reduced to the properties that matter to a reader."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from google.protobuf.descriptor_pb2 import (

@@ -1,7 +1,5 @@
 """Translates between Protobuf and JSON without generated classes. Errors are ValueError."""
 
-from __future__ import annotations
-
 import msgspec
 from google.protobuf import json_format
 from google.protobuf.descriptor_pool import DescriptorPool

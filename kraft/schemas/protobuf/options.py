@@ -1,7 +1,5 @@
 """Prints the names and values of options, including custom options."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Messages always keep their order, because records name their type by its index.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby

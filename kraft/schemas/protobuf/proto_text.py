@@ -4,8 +4,6 @@ Services, extensions and custom options are left out: they do not affect a messa
 The text must never change: some registries compare bytes, and would not find a schema that the SDK has sent.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 

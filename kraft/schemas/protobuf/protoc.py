@@ -3,8 +3,6 @@
 The compiler is native code: it prints its errors, and it may crash on a deeply nested text.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A Protobuf schema of a registry."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from typing import Final, Self

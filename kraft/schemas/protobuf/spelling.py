@@ -1,7 +1,5 @@
 """Recovers two things from a text that descriptors lack: type names as written, and the order of options."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

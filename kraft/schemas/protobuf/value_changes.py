@@ -1,7 +1,5 @@
 """Finds the changes of a field that the rules allow, but after which a reader sees other values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Arrow's JSON parser knows no defaults, constraints or validators. So the parser 
 constraints and validators, and a missing field or an unknown symbol sends the records to the type's decoder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, date, datetime, time
 from decimal import Decimal

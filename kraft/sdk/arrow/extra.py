@@ -1,7 +1,5 @@
 """The entry to Arrow, which loads pyarrow on first use."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from kraft.sdk.errors import UsageError

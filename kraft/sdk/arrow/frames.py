@@ -1,7 +1,5 @@
 """Collects fetched records, and builds one Arrow table of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import repeat
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Parses an array of JSON objects with Arrow's own parser, for data frames and for Iceberg tables."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.json as pj

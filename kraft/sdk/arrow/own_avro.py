@@ -1,7 +1,5 @@
 """Reads Avro values of the reader's own schema with the fast decoder of Iceberg tables."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 

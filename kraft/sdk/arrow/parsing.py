@@ -1,7 +1,5 @@
 """Deserializes a whole array of keys or values with Arrow's own code, where the format allows that."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

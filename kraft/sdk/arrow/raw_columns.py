@@ -7,8 +7,6 @@
 Batches that fail a check are left to the ordinary decoder, which names the fault.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Sequence
 from itertools import chain

@@ -1,7 +1,5 @@
 """Makes columns of values whose type says nothing about their fields, such as those of `kraft.JSON`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`Reader.handle_batches`: calls a function for consecutive records of one partition at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kraft.sdk.flows.failure_policy import FailurePolicy

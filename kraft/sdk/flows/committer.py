@@ -10,8 +10,6 @@ Output waits in memory until its input is finished, so a transaction never waits
 The coordinator refuses the offsets of an expelled member (KIP-447), which aborts the member's output too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Mapping, Sequence

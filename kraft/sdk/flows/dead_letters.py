@@ -1,7 +1,5 @@
 """The form of a dead letter: the failed record's key, value and headers, and headers with the reason."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Iterable

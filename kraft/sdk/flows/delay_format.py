@@ -1,7 +1,5 @@
 """The name of a delay topic, and the form in which a record waits there."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

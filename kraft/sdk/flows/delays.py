@@ -1,7 +1,5 @@
 """`send(after=...)`: stores a record in its topic's delay topic, from which `relay` delivers the record."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

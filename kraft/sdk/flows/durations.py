@@ -1,7 +1,5 @@
 """Lengths of time in the SDK's arguments."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 

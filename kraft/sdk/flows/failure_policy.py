@@ -1,7 +1,5 @@
 """Checks the keywords of `read` that say how `handle` treats a failing record."""
 
-from __future__ import annotations
-
 import re
 
 from kraft.client.consuming.watched_topics import TopicSelection

@@ -1,7 +1,5 @@
 """The base of `process` and `handle`: takes records from a feed, and commits the finished records."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Container, Sequence

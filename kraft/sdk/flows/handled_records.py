@@ -1,7 +1,5 @@
 """A record as the handler of a reader or a processor gets it."""
 
-from __future__ import annotations
-
 import sys
 
 from msgspec.structs import astuple

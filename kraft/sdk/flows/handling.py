@@ -4,8 +4,6 @@ Each attempt is a task. `key_queues` decides which record runs. A dead letter is
 transaction as the offset that passes its record, so a crash neither loses nor duplicates the dead letter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -5,8 +5,6 @@ record that waits for its retry holds back only its own key, and the committed o
 Partitions take turns, so the backlog of one partition does not delay another partition.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math

@@ -1,7 +1,5 @@
 """`Topic.process`: a loop over records whose output is stored exactly once."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence

@@ -10,8 +10,6 @@ The relays of a topic form a group, and the member that gets partition 0 deliver
 A failed transaction ends the term. Safety rests on the transactional id; the group only prevents contention.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -3,8 +3,6 @@
 A client reads each reply topic once, without a group, and ignores the replies to other clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads a topic for the SDK's own purposes: as bytes, without a group, and unseen by telemetry."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

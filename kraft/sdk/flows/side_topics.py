@@ -4,8 +4,6 @@ A side topic follows its topic's `max.message.bytes`: a record that exceeds the 
 limit as far as the topic's limit allows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

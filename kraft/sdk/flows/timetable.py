@@ -4,8 +4,6 @@ A tombstone marks a record as delivered. The timetable keeps the earliest undeli
 its capacity. After these records are delivered, another pass over the topic finds the next records.
 """
 
-from __future__ import annotations
-
 import bisect
 import math
 from itertools import accumulate

@@ -4,8 +4,6 @@ With only its memory, a relay reads the whole delay topic once for each buffer o
 With this file it reads the topic once. SQLite deletes the file when it is closed, or when the process ends.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any, Final

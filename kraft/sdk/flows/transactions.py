@@ -1,7 +1,5 @@
 """`Client.transaction`: records of several topics that become visible together, or never."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """Looks into a delay topic from outside its relay: cancels a waiting record, or awaits the due records."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """Writes encoded records in transactions, and classifies failures as transient or permanent."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence

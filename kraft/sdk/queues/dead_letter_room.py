@@ -1,7 +1,5 @@
 """Lets a queue's dead letter topic take the dead letters of large tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kraft.client.producing.batches import headers_size, record_size

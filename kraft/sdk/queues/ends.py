@@ -1,7 +1,5 @@
 """`until_end` of a queue: waits until the group has finished the tasks that existed at one moment."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Describes the error of a failed task for the task's dead letter."""
 
-from __future__ import annotations
-
 from traceback import TracebackException
 
 

@@ -1,7 +1,5 @@
 """Drives a queue's member: opens and closes the member, and turns its deliveries into tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

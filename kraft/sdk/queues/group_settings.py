@@ -1,7 +1,5 @@
 """Stores the options of a queue as the settings of its share group, before the first worker joins."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Mapping

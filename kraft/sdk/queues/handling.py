@@ -1,7 +1,5 @@
 """`Queue.handle`: calls a function for each task. Returning accepts the task, and raising releases it."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

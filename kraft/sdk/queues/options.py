@@ -1,7 +1,5 @@
 """The keywords of `queue`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Literal, TypedDict
 

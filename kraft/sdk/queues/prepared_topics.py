@@ -4,8 +4,6 @@ A topic with a new id may lie in a new cluster. The group has no settings there,
 tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

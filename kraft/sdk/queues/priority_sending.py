@@ -1,7 +1,5 @@
 """`send(priority=...)`, and the other operations of a topic that extend to its priority topics."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from datetime import datetime

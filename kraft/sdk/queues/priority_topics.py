@@ -3,8 +3,6 @@
 A worker looks for all priorities of its topics, so senders and workers need not agree on any.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable

@@ -1,7 +1,5 @@
 """The topics from which a queue takes tasks: the application's topics, and their priority topics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kraft.client.sharing.priorities import rank, split_priority

@@ -1,7 +1,5 @@
 """Creates a topic for the tasks of a framework."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from functools import partial

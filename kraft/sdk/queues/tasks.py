@@ -1,7 +1,5 @@
 """A record as a queue hands it out."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any, Literal, Self

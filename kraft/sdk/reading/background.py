@@ -1,7 +1,5 @@
 """`handle_in_background`: runs `handle` in a task, reports its death, and stops it gracefully."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """Stands in for the topic of records that have no client: copies, and the records of unit tests."""
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections.abc import Callable

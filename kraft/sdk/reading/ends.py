@@ -1,7 +1,5 @@
 """Limits reading to the records that the topics had at one moment."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

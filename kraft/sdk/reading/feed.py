@@ -1,7 +1,5 @@
 """Drives a reader's consumer: opens and closes the consumer, and moves fetched records to the handout."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

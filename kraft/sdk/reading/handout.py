@@ -1,7 +1,5 @@
 """Tracks records between the fetcher and the application, so that only handled records are committed."""
 
-from __future__ import annotations
-
 import logging
 from bisect import bisect_left
 from collections import deque

@@ -11,8 +11,6 @@ A loop that may have failed hands its record to a `FailedLoop`, a holder that ha
 read again, even if the task catches the exception and goes on. `loops` watches the loops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

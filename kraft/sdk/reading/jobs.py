@@ -10,8 +10,6 @@ plain loop confirms nothing if the application has also taken unconfirmed record
 commit cannot leave those records out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

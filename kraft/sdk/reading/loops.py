@@ -6,8 +6,6 @@ same iterator for more. A new loop gets them again, since a program that retries
 loop. But a wrapper that is used up, as `islice` is, was not left by an error. It counts like a `poll`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR

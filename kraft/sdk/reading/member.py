@@ -1,7 +1,5 @@
 """A reader's part in its group: commits, and the callbacks of rebalances."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """The keywords of `read`, and their translation into the options of `kraft.client`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 
 from msgspec.structs import replace

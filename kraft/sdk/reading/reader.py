@@ -1,7 +1,5 @@
 """The reader of `Topic.read` and `Client.read`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Makes the reader of `Client.read` from topics, names or a pattern."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """`Topic.table`: the latest value of each key of a topic, as a mapping that follows the topic."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Generator

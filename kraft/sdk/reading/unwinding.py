@@ -7,8 +7,6 @@
 Both are read from CPython's bytecode. Bytecode that is not recognised is no `break`, and no `finally`.
 """
 
-from __future__ import annotations
-
 import dis
 import sys
 from collections.abc import Callable

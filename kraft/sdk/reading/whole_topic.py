@@ -1,7 +1,5 @@
 """Reads a topic from its start to its present end, without a group."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Calls Confluent's API of schema registries."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import OrderedDict

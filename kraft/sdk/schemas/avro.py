@@ -1,7 +1,5 @@
 """Avro's binary encoding, by fastavro. Decoding needs the writer's schema from the registry."""
 
-from __future__ import annotations
-
 import json
 from abc import abstractmethod
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ the reader's logical types, also in defaults. This module builds a tree of funct
 A mismatch raises ValueError only when a value reaches it, since a record may never use a union's branch.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Derives an Avro schema from a Python type."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reaches a cluster's own registry over the Kafka port, with the TLS and the login of a client."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Tells which defaults a derived schema can state."""
 
-from __future__ import annotations
-
 import json
 
 

@@ -1,7 +1,5 @@
 """The exceptions of schema registries."""
 
-from __future__ import annotations
-
 from kraft.sdk.errors import ClientError
 
 

@@ -1,7 +1,5 @@
 """Serializers that register a schema, and put the schema's id before each value."""
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable

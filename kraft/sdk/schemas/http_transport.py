@@ -1,7 +1,5 @@
 """Reaches a registry by its URL. Calls are rare, so no connection stays open."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """JSON with a registered JSON Schema. Decoding needs only the reader's type."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Protobuf messages. A list of indexes precedes each message, and locates its type in the .proto file."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterable

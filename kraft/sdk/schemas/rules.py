@@ -4,8 +4,6 @@ Rules can validate, encrypt or migrate values. Without them, a producer may stor
 a consumer may get other values than the schema's owner has intended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

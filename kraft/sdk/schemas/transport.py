@@ -1,7 +1,5 @@
 """The way by which requests reach a registry."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reads the JAAS options of AWS's library for Java clients, aws-msk-iam-auth."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.client.errors import SettingsError

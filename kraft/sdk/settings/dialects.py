@@ -3,8 +3,6 @@
 All names in this module have underscores in place of dots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final

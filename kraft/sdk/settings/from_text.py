@@ -18,8 +18,6 @@ Case and surrounding spaces matter only for `str`. Empty text means that the opt
 unset shell variable expands to empty text. A name, a path and a choice have no such default.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress

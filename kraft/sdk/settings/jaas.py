@@ -1,7 +1,5 @@
 """The mechanisms and options that a client's `sasl.jaas.config` stands for."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kraft.client.errors import SettingsError

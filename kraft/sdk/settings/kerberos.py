@@ -1,7 +1,5 @@
 """Reads the settings for Kerberos: librdkafka's and kafka-python's keywords, and Java's `Krb5LoginModule`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.client.errors import SettingsError

@@ -1,7 +1,5 @@
 """Turns settings into the options of `kraft.client`. A missing setting keeps the option's default."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Checks the names and values of settings. Error messages never show a value, which may be a secret."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

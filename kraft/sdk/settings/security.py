@@ -1,7 +1,5 @@
 """Turns the settings for TLS and SASL into a `Security`."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 A meter keeps only the first callback of an observable instrument. That callback therefore reads every client.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache, partial

@@ -1,7 +1,5 @@
 """A client's operations as spans and durations, with the names of OpenTelemetry's conventions 1.45."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The spans and metrics of one reader, processor or queue."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

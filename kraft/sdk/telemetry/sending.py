@@ -1,7 +1,5 @@
 """The sender of a client with telemetry. A client without telemetry runs none of this code."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from functools import partial

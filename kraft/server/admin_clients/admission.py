@@ -9,8 +9,6 @@
   holds in the container image if the file leaves its controllers open.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Takes over the connections of Kafka clients on a controller's port, with a broker's gates."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

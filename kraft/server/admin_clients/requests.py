@@ -4,8 +4,6 @@ The handlers and permissions are the brokers', except for ApiVersions and Descri
 controller forwards changes to the active controller, where Kafka's would answer NOT_CONTROLLER.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final

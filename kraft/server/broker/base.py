@@ -1,7 +1,5 @@
 """The state and the links that most parts of a broker need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

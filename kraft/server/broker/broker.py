@@ -1,7 +1,5 @@
 """Assembles a broker from its parts, and starts and stops the parts in order."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

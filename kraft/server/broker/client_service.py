@@ -1,7 +1,5 @@
 """The part of a broker that serves clients: listeners, logins, permissions, quotas and handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Resolves a broker's settings: dynamic values from the metadata override the node's static values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from uuid import UUID
 

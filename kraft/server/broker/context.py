@@ -1,7 +1,5 @@
 """The parts of a broker that its handlers share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Parts whose code loads only when the cluster first needs them, so that other brokers save the memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

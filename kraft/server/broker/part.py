@@ -11,8 +11,6 @@ sees an image after the earlier parts, and closes while they are still open. A n
 Clients are still connected when a part after `ClientService` closes, so that part must then refuse requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto
 

@@ -6,8 +6,6 @@ are prepared at a time. Other batches wait in arrival order. Topics without rule
 extra lane, so that ordinary producers do not wait behind recompression.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Lets a task wait for a change of local replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@
 A `ConfigError` lists all mistakes, each with its key and origin.
 """
 
-from __future__ import annotations
-
 from kraft.server.config.build import build_config
 from kraft.server.config.model import ClusterConfig, NetworkConfig, NodeConfig, ProcessConfig
 from kraft.server.config.setting import ConfigError, Setting

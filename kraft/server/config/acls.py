@@ -1,7 +1,5 @@
 """Warns of settings for ACLs that protect less than they seem to."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks a bucket's URL against a node's own directories."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import PurePath

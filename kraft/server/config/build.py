@@ -1,7 +1,5 @@
 """Builds a node's configuration from its settings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads a node's cluster membership: id, roles, controllers and the secret."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks the values of `cordoned.log.dirs` against `log.dirs` (KIP-1066)."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Final

@@ -9,8 +9,6 @@ A login is proven as a secret is, by the handshake of `kraft.server.transport`, 
 sent. `kraft.server.transport.link_gate` enforces the proofs, and docs/containers.md has them as a table.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from functools import lru_cache

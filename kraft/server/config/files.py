@@ -1,7 +1,5 @@
 """Reads configuration files: Java properties and TOML."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -5,8 +5,6 @@ must keep the promises of Kafka's inter-broker listener. `cluster.secret` stands
 The container image can also take both from the file; see `file_proofs`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.server.config.cluster import NodeRoles

@@ -1,7 +1,5 @@
 """Defaults that come from the machine: its name, and the secret that the local nodes of a user share."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

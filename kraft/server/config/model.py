@@ -1,7 +1,5 @@
 """The parsed configuration of a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, Literal

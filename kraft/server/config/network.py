@@ -4,8 +4,6 @@ Kafka lists a controller's port in `listeners` and names it in `controller.liste
 read as `node.listener`.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Collection, Mapping
 from itertools import combinations

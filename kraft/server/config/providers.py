@@ -4,8 +4,6 @@ Only a node's own settings are resolved, once, at its start. A value that a clie
 no client can read a file or a variable through a provider.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Parses settings key by key, and collects all mistakes and warnings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

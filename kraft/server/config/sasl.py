@@ -4,8 +4,6 @@ As in Kafka, `listener.name.<listener>.<mechanism>.<key>` wins over `listener.na
 that over `<key>`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import partial

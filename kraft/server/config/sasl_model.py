@@ -1,7 +1,5 @@
 """The parsed settings for logins. Times are seconds unless a name says otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A setting as the user wrote it, and the error for wrong settings."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 import msgspec

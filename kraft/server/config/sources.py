@@ -1,7 +1,5 @@
 """Collects a node's settings as text. Later sources win: file, `KAFKA_…`, `KAFKA_CFG_…`, `KRAFT_…`, flags."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The command line of a node that may found or join a cluster. `kraft.server.joining` acts on it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping

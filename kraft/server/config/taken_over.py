@@ -4,8 +4,6 @@ Kafka refuses to start beside an unknown folder, but skips each partition of its
 folders have such names, and Kafka can start again without any preparation.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides whether an unknown key is a mistake, a stray variable or the key of a plugin."""
 
-from __future__ import annotations
-
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import SettingSource
 from kraft.server.config.sources import VARIABLE_PREFIXES

@@ -3,8 +3,6 @@
 Every `parse_…` takes a value's text, and raises ValueError with the reason if the text is invalid.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import secrets

@@ -3,8 +3,6 @@
 A broker that stops cleanly causes no other warning, as when `kubectl scale` removes its pod.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.process.events import Events

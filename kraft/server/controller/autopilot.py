@@ -4,8 +4,6 @@ A standby controller, and a cluster without the autopilot and without a drain, r
 A standby only keeps the timers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any

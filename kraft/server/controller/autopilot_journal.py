@@ -3,8 +3,6 @@
 Moves that begin or end together, for the same reason, share a line.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Takes the autopilot's rounds on the active controller: look, decide in steps, act, and keep the journal."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Only an open link counts, since a stopped node may return with any release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

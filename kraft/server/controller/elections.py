@@ -1,7 +1,5 @@
 """Counts the partition leaders that this controller elects, and logs the elections that may lose records."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from enum import StrEnum

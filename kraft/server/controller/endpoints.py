@@ -4,8 +4,6 @@ A broker's link to the active controller shows that the broker is alive. When th
 fenced unless it reconnects within `broker.disconnect.grace.ms`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial

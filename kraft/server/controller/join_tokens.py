@@ -1,7 +1,5 @@
 """Serves `kraft join-token rotate` on the active controller."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

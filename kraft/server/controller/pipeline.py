@@ -4,8 +4,6 @@ Decisions from one event loop pass share a proposal, up to its size limit. The b
 because the log rejects proposals beyond its memory limit. A rejection would invalidate all later decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Serves the calls of `kafkawire.private` that brokers forward to the active controller."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Describes the quorum for DescribeQuorum: voters, learners, and the brokers that observe."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from uuid import UUID
 

@@ -4,8 +4,6 @@ A controller that knows no leader asks its configured addresses for the voters, 
 the quorum driver. The addresses are used for nothing else, so they may be outdated while the voters live.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence

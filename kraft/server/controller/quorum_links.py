@@ -7,8 +7,6 @@ A name may lead to a node of another cluster for a while, even with the same clu
 when its messages are refused, and dialled again when another process than the dialled one calls as that peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial

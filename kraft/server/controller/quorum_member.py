@@ -1,7 +1,5 @@
 """Assembles a controller node: the quorum driver, the controller and its endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

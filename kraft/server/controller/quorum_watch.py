@@ -1,7 +1,5 @@
 """Logs when a controller loses its quorum and why, and when the quorum is back."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

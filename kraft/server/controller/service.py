@@ -5,8 +5,6 @@ records. So a command need not wait for earlier commits. Decisions from one even
 A proposal is valid only in the term and at the offset that it names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

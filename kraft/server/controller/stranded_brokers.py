@@ -6,8 +6,6 @@ they send their heartbeats to the other controllers, which pass the word on.
 The successor is a controller that more brokers reach, so the quorum rests while the links stay as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from math import inf
 from typing import Any, Final

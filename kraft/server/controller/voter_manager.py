@@ -4,8 +4,6 @@
 time. A controller is marked in the metadata before it leaves the voters, so no failover loses the reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

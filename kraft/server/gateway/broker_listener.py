@@ -1,7 +1,5 @@
 """Chooses the brokers' listener for a node's console, and the certificates that the console trusts."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from typing import Final

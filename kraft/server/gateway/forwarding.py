@@ -5,8 +5,6 @@ and forwards the request to a child process. The first request starts the child,
 The node sends the page's files itself, so a browser loads them while the child starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

@@ -1,7 +1,5 @@
 """The console's routes on a node. The first request imports the code that forwards requests."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """The cluster as a node of either role knows it: the brokers' addresses, and the latest elections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from typing import Final

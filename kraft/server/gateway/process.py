@@ -5,8 +5,6 @@ another pair, and passes one end over the control socket. These sockets have no 
 reach them, and they leave no file behind. Connections queue in the control socket while the child starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

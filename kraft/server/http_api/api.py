@@ -1,7 +1,5 @@
 """Admits each request, and passes the request to its route."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack, suppress
 from typing import Final

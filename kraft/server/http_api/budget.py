@@ -1,7 +1,5 @@
 """Limits the requests in progress, and their bytes. One principal gets half of each limit."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """One admitted request, as its handler sees it."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 from collections.abc import Mapping

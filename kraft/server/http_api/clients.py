@@ -1,7 +1,5 @@
 """The Kafka clients that a broker runs for its HTTP callers: one for each principal and address."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Failures in the shape of Confluent's REST Proxy. The HTTP status is a code's first three digits."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import Final

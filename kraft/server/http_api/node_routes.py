@@ -1,7 +1,5 @@
 """The API's routes on a broker, and its handlers for other brokers. Each imports its code at first use."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 

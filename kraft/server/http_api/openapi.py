@@ -1,7 +1,5 @@
 """Writes the OpenAPI 3.1 description of the routes."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Any, Final

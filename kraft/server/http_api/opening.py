@@ -1,7 +1,5 @@
 """The rule by which a broker serves records over HTTP: the API, and the catalog of Iceberg tables."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.server.broker.broker import BrokerServer

@@ -1,7 +1,5 @@
 """Shows the OpenAPI description as one page, without scripts or other files."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterator
 from functools import cache

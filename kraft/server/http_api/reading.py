@@ -1,7 +1,5 @@
 """Reads a partition from an offset. The caller keeps its position, so any broker serves the next read."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Shows stored records as JSON. Bytes that are not of the wanted format fall back to a plainer format."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

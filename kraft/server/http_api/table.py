@@ -1,7 +1,5 @@
 """The routes. The server, the OpenAPI description and the page all read this table."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

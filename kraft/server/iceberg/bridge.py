@@ -3,8 +3,6 @@
 The writer has no login, and needs none: its connections are relayed like those of the HTTP API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

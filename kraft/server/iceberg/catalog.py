@@ -4,8 +4,6 @@ A table's metadata name its files as `s3://iceberg/files/FOLDER/NAME`. The answe
 this broker the reader's S3 endpoint, with a token for that one folder. So a file's path here is its S3 name.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """The program that writes a broker's Iceberg tables. It ends with its link to the broker."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Sends a table's file as S3 does, so that a reader needs no key of the bucket, which has the backups too."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The messages between a broker and its writer's process, as lines of JSON on a socket pair."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The catalog's routes and the writer's supervisor. Each imports its code at first use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Runs one child process while this broker has tables to write, and starts the child again after a crash."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

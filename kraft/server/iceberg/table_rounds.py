@@ -1,7 +1,5 @@
 """The loop of one table in the writer's process: a round in each interval, and after each flush."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Coroutine, Sequence

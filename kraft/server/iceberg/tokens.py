@@ -1,7 +1,5 @@
 """The catalog's tokens. A token repeats a caller's login for a while, and is checked like that login."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import secrets

@@ -1,7 +1,5 @@
 """Admits joining nodes. Every member takes applications, and the active controller decides."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

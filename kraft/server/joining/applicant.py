@@ -4,8 +4,6 @@ Meanwhile the applicant listens on its own node port. There the cluster checks t
 founder learns that the applicant has no cluster yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Carries the messages of `exchange` over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ Nothing here needs a valid certificate, a quorum or the metadata log: each of th
 Members compare their authorities by the exchange of joining. A cluster at rest sends no such message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Connects the `CertificateKeeper` of a secure member with the node and with the other members."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any, Final
 

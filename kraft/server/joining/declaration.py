@@ -4,8 +4,6 @@
 token, so no command has to run first, and a second installation gets the same cluster id.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from functools import lru_cache

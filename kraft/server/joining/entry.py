@@ -4,8 +4,6 @@ Nothing is stored before all checks have passed and the cluster has admitted the
 written last, so an interrupted first start is simply repeated.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

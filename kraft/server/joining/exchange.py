@@ -13,8 +13,6 @@ Only a holder of S can ask or answer, and only A can read the answer. So a repla
 A recorded answer stays unreadable even if S becomes known later.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import ssl

@@ -4,8 +4,6 @@ A first node that has lost its disk starts with its old command line. A second c
 give clients empty topics. The nodes of the first cluster dial the address twice a second, on each link.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

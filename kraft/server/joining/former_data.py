@@ -1,7 +1,5 @@
 """Examines the directories of a node that has no membership file. Changes nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

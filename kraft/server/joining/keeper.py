@@ -3,8 +3,6 @@
 A file that cannot be written is logged and tried again. It never stops the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import secrets

@@ -1,7 +1,5 @@
 """The file with all that a founded or joined node needs for its next start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

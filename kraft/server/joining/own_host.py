@@ -3,8 +3,6 @@
 The choice is an IP address, because other machines often cannot resolve a machine's name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

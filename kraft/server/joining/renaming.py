@@ -7,8 +7,6 @@ cannot tell which. A copy would take its original's place in the original cluste
 An IP address may change at any start, and a node that knows no other node has no cluster to enter.
 """
 
-from __future__ import annotations
-
 import ipaddress
 
 from msgspec.structs import replace

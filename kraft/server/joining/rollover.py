@@ -1,7 +1,5 @@
 """Decides whether the nodes may take the next step of a rollover. Plain calls, no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kraft.server.config import Address

@@ -6,8 +6,6 @@ after any downtime. The key gives a node no new power: the cluster's secret alre
 The clock may be wrong, so a renewal only widens: the new certificate is good wherever the old one was.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The names and places that `--secure` chooses. `secure_files` writes the files."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns a membership and the flags of `run` into ordinary settings. A setting that the user gives wins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -6,8 +6,6 @@ The security is `plain`, or `tls-` and the SHA-256 of the authority's certificat
 rotations. A token that was made before its cluster has the generation `new`, and `tls` without a hash.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Every metric that a node serves. Each class is a section of `docs/metrics.md`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.server.metrics.naming import (

@@ -1,7 +1,5 @@
 """Answers `GET /metrics`, with the collectors of the node's roles."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import Iterable

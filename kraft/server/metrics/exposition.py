@@ -4,8 +4,6 @@ prometheus-client writes each metric's header and the node's single samples. Ser
 are written as rows: the library takes a second for 50,000 samples.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from itertools import islice

@@ -4,8 +4,6 @@
 Confluent's jmx-monitoring-stacks. A metric for which only one set has a rule has that name in both families.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Derives rates and means from totals that are read at each scrape, so that no timer is needed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 WINDOW: Final = 30.0

@@ -1,7 +1,5 @@
 """Renders `docs/metrics.md` from the catalogue; a test compares the two."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 

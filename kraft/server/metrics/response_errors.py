@@ -1,7 +1,5 @@
 """Counts the error codes of any response, wherever its declaration has them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Renders and caches the parts of a scrape."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Keeps a bounded sample of the times of recent events, and computes its quantiles."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ or else stores its own content as the new base. Each catalog has all differences
 needs two objects, and no other catalog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -1,7 +1,5 @@
 """The stores of `s3://`, `gs://` and `az://` URLs, by obstore. `opening` imports this module late."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

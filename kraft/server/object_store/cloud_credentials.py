@@ -5,8 +5,6 @@ the node's access key with the session token of the shell's AWS login, or prefer
 the node's key. So if the settings have credentials, those of the environment are hidden while a store opens.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import threading

@@ -1,7 +1,5 @@
 """Finds the cause of an obstore error. The error's text is never shown, since it may contain secrets."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Translates the `object.storage.*` keys into obstore's options. obstore also reads the environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

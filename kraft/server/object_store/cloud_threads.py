@@ -1,7 +1,5 @@
 """Starts obstore's own threads, and lets them finish before the interpreter does."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import contextlib

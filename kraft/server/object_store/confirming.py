@@ -5,8 +5,6 @@ send no digest to Google or Azure. Google and most S3 servers respond with the o
 unless the bucket has its own encryption key. In all other cases, the object is read back and compared.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -3,8 +3,6 @@
 A copy counts only after it has been read back: a store may accept objects that it will not return.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Counts the requests to stores. A listing or a deletion counts once, and the library's retries do not."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ of digest. The trial uses the name and the bytes of an object that is about to b
 nothing behind in a store that accepts the wrong checksum.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

@@ -1,7 +1,5 @@
 """The store of a `file://` URL. Unlike obstore's `LocalStore`, it syncs its files, and keeps them private."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Lists, describes and verifies restore points, for a broker and for a command without a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

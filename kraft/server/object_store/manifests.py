@@ -4,8 +4,6 @@ Any broker can become the backup coordinator, or serve a restore. So this needs 
 knows only the types that manifests have.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from itertools import islice

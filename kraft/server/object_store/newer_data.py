@@ -1,7 +1,5 @@
 """Reads the catalogs after a chosen restore point, to say what that point leaves out."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Opens the store of a URL."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

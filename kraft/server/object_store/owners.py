@@ -4,8 +4,6 @@ A claim lists the markers, puts its own, and lists again. Of two clusters that c
 sees the other and withdraws. So the store needs no conditional put.
 """
 
-from __future__ import annotations
-
 import re
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Finds the objects that remote logs need. Only index pages are read."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads catalogs and extents from a store, and verifies them. Each function raises BucketError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 

@@ -11,8 +11,6 @@ is kept for ever would keep a deleted topic's records in their shared object. Re
 Each coroutine raises BucketError.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reads and checks the catalog from which an entire cluster is restored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The digests that a put to S3 may carry, as obstore's options. `digest_trials` chooses among them."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 from collections.abc import Mapping

@@ -5,8 +5,6 @@
 AES-SIV (RFC 5297) needs no nonce, so a machine that is started twice from one image cannot repeat a nonce.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

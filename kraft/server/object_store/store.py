@@ -1,7 +1,5 @@
 """The port to an object store. Names are relative to the store's URL, and every failure is a BucketError."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 

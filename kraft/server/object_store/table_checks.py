@@ -1,7 +1,5 @@
 """Checks the Iceberg tables of a restore point. Each coroutine raises BucketError if the store fails."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final

@@ -5,8 +5,6 @@ itself. Parquet's own page checksums are not enough: they leave out the footer, 
 Without a companion, as for a file from before 0.14.0, only the size is checked, and the log says so.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the files that a version of an Iceberg table needs, without Arrow or PyIceberg."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated
 

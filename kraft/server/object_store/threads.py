@@ -1,7 +1,5 @@
 """Threads for calls that may never return, as on a lost network volume. An exit does not wait for them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

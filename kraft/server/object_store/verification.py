@@ -4,8 +4,6 @@ A step keeps no state, so each step may run in another process. An object that t
 is damage. An outage of the store is not: the step then raises BucketError.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing

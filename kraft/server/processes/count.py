@@ -1,7 +1,5 @@
 """Turns the value of `--processes` into a number, which covers every process that holds logs."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Iterable

@@ -9,8 +9,6 @@
 4. When any process ends, all others make a controlled shutdown. A process that is overdue is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -5,8 +5,6 @@ its ports are PORT_STEP higher, and its data lie in a folder of each data direct
 therefore has a second broker 1003 on port 9102, with its data in `process.2`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from itertools import combinations

@@ -4,8 +4,6 @@ A change adds or removes one voter, so that every majority of the new set overla
 set (chapter 4 of Ongaro's thesis). REQUEST_TIMED_OUT means that the change may succeed a moment later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from uuid import UUID
 

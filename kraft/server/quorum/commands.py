@@ -5,8 +5,6 @@ Bytes, big endian: kind (uint8, pysyncobj's command type), then for a batch term
 entry holds pickled data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import IntEnum
 from struct import Struct

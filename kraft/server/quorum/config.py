@@ -1,7 +1,5 @@
 """The quorum's settings: one frozen value, validated once."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

@@ -4,8 +4,6 @@ The owner feeds the driver events (ticks, messages, link changes), and calls `ti
 Everything runs on one thread, except for disk work.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence

@@ -12,8 +12,6 @@ introduces itself only to peers that have done so, which keeps the messages of a
 releases know them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 

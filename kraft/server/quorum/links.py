@@ -5,8 +5,6 @@ order and at most once. In-flight messages are lost when the link closes. Callba
 loop, possibly while the driver is inside `send`.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 RaftMessage = dict[str, Any]

@@ -5,8 +5,6 @@ contact counts only if the newest set of voters has its node id with that direct
 a learner.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

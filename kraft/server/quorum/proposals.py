@@ -1,7 +1,5 @@
 """Tracks pending proposals: first queued for the log, then awaiting their commit."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple

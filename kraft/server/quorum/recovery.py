@@ -5,8 +5,6 @@ voters had are gone. A node with a log of an earlier generation stops when it me
 quorum keeps dialling the former voters for that purpose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

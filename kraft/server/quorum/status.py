@@ -1,7 +1,5 @@
 """A node's view of its quorum, for DescribeQuorum and the status page."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The voters of a quorum (KIP-853), and their bytes in Raft entries and snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 from uuid import UUID

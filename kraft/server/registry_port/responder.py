@@ -1,7 +1,5 @@
 """Admits an HTTP request, and gives it to the registry."""
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 from typing import Final

@@ -1,7 +1,5 @@
 """The registry's routes on a broker. The first request imports the code that answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Decides what callers may do, from a node's settings and the current ACLs, and records the decisions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kafkawire.access.authorizer import Authorizer, parse_super_users

@@ -4,8 +4,6 @@ Each category has its own limit of lines, so a flood of denials displaces no cha
 of a limit. Lines beyond a limit are counted, and the counts are logged when their period ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable

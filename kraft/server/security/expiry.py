@@ -1,7 +1,5 @@
 """The dates on which a node's certificates expire, and the warnings before."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta

@@ -5,8 +5,6 @@ is no login here. Callers are anonymous only if the cluster has no logins at all
 so, since a listener without a login may be reachable for fewer machines than the HTTP port.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ Users, tokens and ACLs are metadata. While its metadata may be missing or old, a
 password is wrong or a permission absent. It then answers 503 in place of 401 and 403, and callers try again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

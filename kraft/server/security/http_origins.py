@@ -1,7 +1,5 @@
 """The web pages of other origins that may call a broker's registry and HTTP API (CORS)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from aiohttp import web

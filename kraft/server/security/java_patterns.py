@@ -3,8 +3,6 @@
 A pattern that Python would read in another way is refused.
 """
 
-from __future__ import annotations
-
 import re
 import warnings
 from typing import Final, NamedTuple

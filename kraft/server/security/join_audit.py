@@ -1,7 +1,5 @@
 """Writes joins to the audit log. An admission is a change, so no flood of refusals displaces its line."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """Says in one line which listeners serve other machines without a login."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kraft.process.events import Events

@@ -1,7 +1,5 @@
 """Checks a caller of the schema registry against `schema.registry.jaas.config`."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -3,8 +3,6 @@
 Other modules keep the sizes of their own steps, also under names with `_PER_STEP`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 ITEMS_PER_STEP: Final = 128

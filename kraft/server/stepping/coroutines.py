@@ -5,8 +5,6 @@ would resume the coroutines of a thousand requests in one pass. Here, each stret
 of a lane: it runs at once if the pass has time, and otherwise waits for a turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import types
 from collections.abc import Awaitable, Callable, Generator

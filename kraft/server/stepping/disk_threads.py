@@ -4,8 +4,6 @@ The event loop's default threads also resolve host names. A hanging disk would o
 disconnect the node from its peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from concurrent.futures import Executor, ThreadPoolExecutor

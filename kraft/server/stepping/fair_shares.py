@@ -3,8 +3,6 @@
 This module is pure. docs/design/scheduling.md explains its rules.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import OrderedDict
 from enum import IntEnum, StrEnum, auto

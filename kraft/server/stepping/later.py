@@ -1,7 +1,5 @@
 """An outcome that a callback delivers: without a task, and without a further pass of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator
 from functools import partial

@@ -3,8 +3,6 @@
 Each log directory has its own threads. A slow disk thus delays neither another disk's readers nor any sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The one way to wait for a log that has answered `Busy`."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

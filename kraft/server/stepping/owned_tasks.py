@@ -1,7 +1,5 @@
 """Owns the tasks that callbacks start. The event loop itself keeps only weak references to tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

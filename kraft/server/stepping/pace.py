@@ -1,7 +1,5 @@
 """Lets a coroutine work in the turns that the scheduler gives it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Threads for work that changes nothing. Neither a stop nor the exit of the process waits for them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Executor, Future

@@ -5,8 +5,6 @@ each kind is carried out. The default policy is correct for every kind. A caller
 does differently: when the work pauses, which threads it uses, and when it gives up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any, assert_never, overload

@@ -3,8 +3,6 @@
 Other modules use it through a `Lane`. docs/design/scheduling.md has the design.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

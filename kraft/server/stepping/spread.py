@@ -4,8 +4,6 @@ Python code runs on the loop, a turn at a time: in a thread it would delay the l
 operations and the compression of large batches run in a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """The common loops of work that pauses after each short step (see `kafkawire.steps`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import islice
 

@@ -9,8 +9,6 @@ have not had a whole turn yet, young requests have used little time, and old req
 Urgent requests have a first stage of their own, in which they do not wait behind records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

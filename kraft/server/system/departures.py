@@ -1,7 +1,5 @@
 """Notices that the peer has closed a socket which is not being read. Only Linux can tell."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import select

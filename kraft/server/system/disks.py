@@ -1,7 +1,5 @@
 """Chooses the storage for this system, and finds out which names a disk can hold."""
 
-from __future__ import annotations
-
 import os
 import sys
 

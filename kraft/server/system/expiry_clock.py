@@ -1,7 +1,5 @@
 """The date by which a broker expires records and producers. It is held while the wall clock is in doubt."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.process.clock import Clock

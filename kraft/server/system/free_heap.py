@@ -5,8 +5,6 @@ free memory between live blocks. Later allocations touch ever more of those page
 memory rises although its live data does not. Sources: malloc_trim(3), mallinfo(3).
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from typing import Final

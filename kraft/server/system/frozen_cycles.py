@@ -12,8 +12,6 @@ The heap changes between the steps, so a suspect may be alive. That costs only t
 decides what is garbage. Garbage that got a mark is found by the next search.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import operator

@@ -10,8 +10,6 @@ The heap's size counts Python's objects, and no buffers. Large buffers must ther
 `kraft.process.lost_transport`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

@@ -1,7 +1,5 @@
 """Tells whether the event loop's core has time to spare."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Measures event loop stalls, to reveal work that delays timers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

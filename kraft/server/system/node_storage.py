@@ -5,8 +5,6 @@ So the caller opens a file before it removes or replaces the name, and the threa
 Names change in the same order as without the thread, so a crash leaves the same states.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

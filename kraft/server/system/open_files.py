@@ -4,8 +4,6 @@ Each log and each connection needs a descriptor. A broker that cannot open a log
 disk failure. So clients may use only part of the limit.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The socket calls that send records, and that watch an idle connection."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -5,8 +5,6 @@ arrived. A timeout that is noticed late therefore waits as long again before it 
 once, so a node that is always late still notices a dead peer.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

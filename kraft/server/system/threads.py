@@ -1,7 +1,5 @@
 """The scheduling and the clocks of threads, and the cores that this process may use."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

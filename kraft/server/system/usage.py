@@ -1,7 +1,5 @@
 """The disk traffic, memory and processor time of this process."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -13,8 +13,6 @@ One lock covers each operation, except for the wait of a sync. The class makes n
 the simulation runs the same code on its own disk (`chaos/windows`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import threading

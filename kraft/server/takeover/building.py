@@ -6,8 +6,6 @@
 A start that finds no renamed draft begins again. A start that finds one renames the others of that plan.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Examines Kafka's log directories, and keeps Kafka from using them meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Examines all directories of one node, and compares them with a plan. Leaves them as they were."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Sequence

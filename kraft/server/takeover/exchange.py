@@ -6,8 +6,6 @@ voter hands out a plan, and only a stored plan. So a kill of any node at any mom
 one plan that every node gets in the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping

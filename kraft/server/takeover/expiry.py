@@ -1,7 +1,5 @@
 """Asks retention what its first pass would delete of Kafka's logs."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Kafka appends to its active segments, which are closed segments of the node's lo
 times and no inodes, so it stays true when the volume is copied or gets another owner.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Iterable

@@ -14,8 +14,6 @@ A kill may leave half a batch or preallocated zeros at the log's end. Only such 
 that rest. All other damage is left to the node, whose log never writes to a file with several names.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

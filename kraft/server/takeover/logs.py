@@ -1,7 +1,5 @@
 """Examines one of Kafka's logs. Only the first and the last batches of each segment are read."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from bisect import bisect_left

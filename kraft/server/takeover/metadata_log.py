@@ -1,7 +1,5 @@
 """Reads Kafka's metadata log: the newest snapshot, and the batches that follow it."""
 
-from __future__ import annotations
-
 import json
 import re
 import struct

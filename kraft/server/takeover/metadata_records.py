@@ -5,8 +5,6 @@ this frame, the record's type, and the record's version. Sources: Kafka's
 `metadata/src/main/resources/common/metadata` and `PartitionRegistration.merge`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from struct import Struct

@@ -3,8 +3,6 @@
 A reader reports what Kafka has stored, and judges nothing: `planning` decides what is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The result of one node's examination, as the voter that makes the plan gets it."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

@@ -1,7 +1,5 @@
 """Compares Kafka's logs with the node's, for the previews of a release and of a discard. Changes nothing."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

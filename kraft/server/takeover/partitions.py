@@ -5,8 +5,6 @@ with all committed records are eligible. The usual elections do the rest. After 
 first eligible replica leads. After a kill, the brokers recover their logs, and the best log wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Turns the offers of all nodes into the plan of a takeover. Reads no file, and has no clock."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 from uuid import UUID, uuid5

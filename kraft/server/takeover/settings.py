@@ -1,7 +1,5 @@
 """Chooses the settings and quotas that the new cluster keeps. The controller's own rules judge each."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the space that a takeover needs, and asks each disk's guard whether writes are admitted after it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The steps of a takeover at a node's start, and of its dry run. All functions raise TakeoverError."""
 
-from __future__ import annotations
-
 import os
 import time
 import uuid

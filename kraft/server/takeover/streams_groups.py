@@ -1,7 +1,5 @@
 """Finds the streams groups (KIP-1071) in Kafka's `__consumer_offsets`. A node keeps only their offsets."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path

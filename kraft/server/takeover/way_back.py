@@ -1,7 +1,5 @@
 """Guards Kafka's files after a takeover, and ends the choice: removes Kafka's files, or the node's own."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

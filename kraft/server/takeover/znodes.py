@@ -1,7 +1,5 @@
 """Interprets the znodes in which Kafka 2.8 to 3.9 keeps its metadata. Kafka's `ZkData.scala` defines them."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Reads Kafka's metadata from its ZooKeeper, and writes nothing there. `znodes.py` interprets the znodes."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Iterator

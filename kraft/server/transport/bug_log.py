@@ -1,7 +1,5 @@
 """Logs unexpected exceptions while the node keeps running."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kraft.process.events import Events

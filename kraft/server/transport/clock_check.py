@@ -6,8 +6,6 @@ A clock that jumps ahead under a running node is checked likewise, with the mono
 Silence ends no doubt: a node that has ceased to answer counts with its last answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterable

@@ -1,7 +1,5 @@
 """Errors between nodes. They come from the peer or the environment, never from a local bug."""
 
-from __future__ import annotations
-
 
 class PeerError(Exception):
     """A call to another node did not succeed. Whether it took effect there is unknown."""

@@ -8,8 +8,6 @@ them in step 3. Both sides then take the upgraded connection from aiohttp. TLS s
 The client sends first. Until then the server is silent, because the client's aiohttp may still be reading.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from struct import Struct

@@ -30,8 +30,6 @@ The handshake neither encrypts an established connection nor protects it against
 which `security` adds below the handshake.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -12,8 +12,6 @@ cost to either process. Its own signs of life become rare. They remain for a pee
 proxy that answers the probes. The client asks for the rest with `REST`, if the server has offered it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Every limit between two nodes, in one value."""
 
-from __future__ import annotations
-
 import msgspec
 
 KIB = 1 << 10

@@ -7,8 +7,6 @@ authorizer, a link without a login also needs CLUSTER_ACTION, as in Kafka.
 A node's link to itself has a random secret. So a single node works whatever its ACLs and trust store say.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from collections.abc import Callable

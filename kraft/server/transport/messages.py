@@ -27,8 +27,6 @@ Calls, streams and channels of one link share one space of ids, chosen by the cl
 Kafka's; 0 is success.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from typing import Any, Final, NamedTuple, Protocol

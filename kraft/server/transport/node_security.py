@@ -1,7 +1,5 @@
 """Builds the security of a node's links from its configuration, and tries the node's own certificate."""
 
-from __future__ import annotations
-
 import ssl
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """A link's bounded way out."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

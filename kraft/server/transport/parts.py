@@ -8,8 +8,6 @@ Other messages go between the parts, so that a heartbeat does not wait for a rec
 read from their file part by part. The receiver reassembles the message, then handles it like any other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ Each function waits until its socket is readable, and then acts without another 
 never drops a result. `loop.sock_accept` drops a connection that arrives in the same pass as a cancellation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

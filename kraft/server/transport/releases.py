@@ -4,8 +4,6 @@ Both checks rest on what the other node has stated in a successful handshake. A 
 client states its highest level behind its roles, "broker,controller,v16", and whether it accepts frames.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

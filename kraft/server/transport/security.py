@@ -1,7 +1,5 @@
 """What protects a node's links beside the cluster's secret, and the words for a failed TLS handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Both close their connection in the middle of the TLS handshake, often without an
 once. The time counts from the arrival of the caller's hello, which a busy node may read much later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

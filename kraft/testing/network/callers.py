@@ -5,8 +5,6 @@ caller. `/proc/net/tcp` gives the inode of the peer's socket, and one of our pro
 that inode. Nodes and clients need not know about the proxy.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Collection, Iterable, Iterator

@@ -4,8 +4,6 @@ TCP would retransmit, so a disconnect drops nothing: data and the close wait unt
 are bounded, because the proxy stops reading from a disconnected or full direction.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

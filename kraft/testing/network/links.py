@@ -1,7 +1,5 @@
 """The network between the processes of a run. Each direction of each link can be disconnected or delayed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

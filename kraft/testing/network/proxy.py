@@ -7,8 +7,6 @@ rule set as one JSON line. The proxy confirms with one line that the rules apply
 Identifying a caller takes milliseconds, so callers are identified only while there are rules.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

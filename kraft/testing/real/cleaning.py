@@ -1,7 +1,5 @@
 """Removes the quotas, users, ACLs, transactions, groups, topics and schemas that a test has left."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Runs a cluster's supervisor on a thread, so that tests with any event loop, or none, can call it."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

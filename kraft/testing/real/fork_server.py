@@ -1,7 +1,5 @@
 """The fork server of a test cluster; see `kraft.launch.fork_server`."""
 
-from __future__ import annotations
-
 from kraft.launch.fork_server import fork_nodes
 from kraft.testing.network.callers import name_as_node
 

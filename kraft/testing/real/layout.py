@@ -1,7 +1,5 @@
 """Checks the arguments of a test cluster, and derives the nodes' settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple, TypedDict
 

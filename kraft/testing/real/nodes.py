@@ -1,7 +1,5 @@
 """A node of a test cluster, with the faults that a test can inject."""
 
-from __future__ import annotations
-
 import math
 from datetime import timedelta
 from typing import Literal

@@ -1,7 +1,5 @@
 """Shares clusters among the tests of one process."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.testing.real.cluster import ProcessCluster

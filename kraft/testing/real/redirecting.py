@@ -1,7 +1,5 @@
 """Points an application's lazy client at a test's cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import cast

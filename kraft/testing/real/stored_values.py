@@ -1,7 +1,5 @@
 """Reads a topic's values for a test's assertions, with a client of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

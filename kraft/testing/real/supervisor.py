@@ -1,7 +1,5 @@
 """Runs the processes of a test cluster, injects faults, and heals them."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Runs a function in a forked process, so that the caller's memory stays unchanged."""
 
-from __future__ import annotations
-
 import os
 import traceback
 import warnings

@@ -1,7 +1,5 @@
 """The decorator `simulated`. The server is loaded in other processes, so the test's process stays clean."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import json

@@ -7,8 +7,6 @@ interpreter runs one history there, stores the outcome, and skips the rest of th
 the function directly is its own runner.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@ A wheel keeps `metadata`, `chaos` and the others in `kraft/_bundled`. A node put
 A simulation cannot, because the application runs in the same process.
 """
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -11,8 +11,6 @@ Only `next_request` and `tick` evict, so an extent stays at hand within one step
 seconds, as coarse as the calls of `tick`.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sized
 from typing import Final

@@ -1,7 +1,5 @@
 """A remote segment in memory, and the file that stands for it in a slice."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from struct import Struct

@@ -1,7 +1,5 @@
 """The memory that all remote reads of one broker share."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ No method waits. A method raises WouldWait for the first extent that the cache l
 attempt of `Log.loads`. Every failure is a RemoteReadError: a reader is never told that a record is gone.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

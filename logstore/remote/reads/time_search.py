@@ -3,8 +3,6 @@
 Each step opens the log anew, since segments may leave the disk during a search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ The bucket follows the leader as a replica does. The remote log is truncated whe
 compacted log is copied anew if the copy could lack a purged tombstone or marker.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

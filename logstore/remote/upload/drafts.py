@@ -1,7 +1,5 @@
 """The states of a growing remote log. After a failed put, an upload falls back to its last stored state."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Set
 from typing import NamedTuple

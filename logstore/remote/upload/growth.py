@@ -8,8 +8,6 @@
 A remote segment lies within one local segment, so `segment.ms` limits the time that it covers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Each function raises StorageError, OvertakenError, or KafkaError for damage, which the log then knows of.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ Segments merge like the digits of a binary counter. So a slow partition has a lo
 segments, and each byte is uploaded a logarithmic number of times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple

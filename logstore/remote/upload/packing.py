@@ -5,8 +5,6 @@ The index pages of a round live long, and share an object without records. All s
 another object, which saves requests. Most of them are soon merged, and repacking later moves the rest out.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

@@ -5,8 +5,6 @@ the checksum of an old remote segment, the new copy refers to the old object. Th
 of past cleanings, so it also works after a restart, and on a new leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ Catalog numbers only rise, also across a change of the URL. So a commit needs to
 belongs to one bucket.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, assert_never
 

@@ -1,7 +1,5 @@
 """Decides the commands about damage in the bucket. See `metadata.bucket_damage`."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from metadata.bucket_damage import with_findings

@@ -4,8 +4,6 @@ A writer stores new files under new names, and then asks for the swap of one poi
 pointer from which the writer has started. So of two writers only one succeeds, and no record is added twice.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ A release stays in the metadata after the point's catalog is deleted. Otherwise 
 the point back, and the schedule would keep another point under the same name.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

@@ -10,8 +10,6 @@ The restore of a partition ends when each in-sync replica has its log. Any other
 counts as lost, because that replica will begin empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from typing import assert_never
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Orders the expiry of restore points against the restores that read them."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError

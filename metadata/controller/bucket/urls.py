@@ -6,8 +6,6 @@
 4. If records may be only in the old bucket, a new URL counts only after they have been copied and read back.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -3,8 +3,6 @@
 A reply's `offset` is the decision's last record. A broker obeys the change once it has applied that offset.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -5,8 +5,6 @@ topic, partition or resource appears in that item's result. An error of the whol
 KafkaError. `COMMANDS` lists the commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple, get_args

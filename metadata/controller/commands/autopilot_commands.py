@@ -1,7 +1,5 @@
 """The autopilot's commands. They arise on the active controller, and no node sends them."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

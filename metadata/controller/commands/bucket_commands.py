@@ -1,7 +1,5 @@
 """Commands and the reply for the bucket. See also `all_commands`. Each command needs `Level.BUCKET`."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

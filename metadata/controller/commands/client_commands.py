@@ -4,8 +4,6 @@ A reply's `offset` is the decision's last record, or -1. A broker shows the chan
 offset.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """The command that changes configs, and its reply. See also `all_commands`."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple
 

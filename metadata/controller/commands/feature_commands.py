@@ -1,7 +1,5 @@
 """The command that changes finalized features. See also `all_commands`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

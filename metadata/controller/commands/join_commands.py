@@ -1,7 +1,5 @@
 """The commands that admit a joining node and rotate the join token. See also `all_commands`."""
 
-from __future__ import annotations
-
 import msgspec
 
 from metadata.records import PeerEndpoint

@@ -1,7 +1,5 @@
 """Commands and the reply for mirrors. See also `all_commands`. A refusal is INVALID_REQUEST."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Commands for restores. See also `all_commands`. Each gets a `BucketReply`, and may be repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 from uuid import UUID

@@ -3,8 +3,6 @@
 No command carries a token's password. A token is found by its `fingerprint`, a hash of the password.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from metadata.records import DelegationTokenRecord

@@ -1,7 +1,5 @@
 """Commands that create, delete and grow topics, and their replies. See also `all_commands`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The command that marks a controller. See also `all_commands`."""
 
-from __future__ import annotations
-
 import msgspec
 
 from metadata.records import ControllerMarkRecord

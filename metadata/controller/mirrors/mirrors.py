@@ -1,7 +1,5 @@
 """Creates, changes and deletes mirrors, and passes the commands on their topics on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, assert_never

@@ -8,8 +8,6 @@ far above the source's. A consumer that brings an epoch along therefore never wa
 leader can tell whose epoch it is.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Generator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Creates, grows and configures the topics of a mirror, by the rules that hold for any client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 

@@ -9,8 +9,6 @@ an ISR therefore causes a further round at once. Such a round takes partitions o
 just returned, so one offline partition hurries no election in the running rest of a cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from math import inf
 from typing import Final

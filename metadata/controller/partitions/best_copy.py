@@ -8,8 +8,6 @@ The rank of `former_isr` decides which replica a partition cannot do without, an
 recovery has shortened or barred ranks behind the intact logs (`reported_logs`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 from uuid import UUID

@@ -17,8 +17,6 @@ counts only once every other broker has sent a later heartbeat, or is fenced. Re
 are ignored, since it leads nothing. A heartbeat costs as much as its report, however many brokers there are.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection, Generator, Iterable, Sequence
 

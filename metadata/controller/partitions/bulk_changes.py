@@ -4,8 +4,6 @@ A broker failure affects most partitions, and the controller must keep answering
 Partitions in the same state share one computed change.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from itertools import chain

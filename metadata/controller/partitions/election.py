@@ -18,8 +18,6 @@ existing partitions follow these rules:
   last member in the ISR instead.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 from uuid import UUID

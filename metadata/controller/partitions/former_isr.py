@@ -12,8 +12,6 @@ The logs of an unregistered broker are not lost, since the broker may rejoin. Ne
 offline log directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID

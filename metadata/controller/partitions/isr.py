@@ -1,7 +1,5 @@
 """AlterPartition: leaders propose ISRs, the controller accepts or refuses (KIP-497, KIP-841, KIP-903)."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode

@@ -1,7 +1,5 @@
 """Records the furthest cleaning of each partition whose compaction was switched off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 

@@ -5,8 +5,6 @@ leaves ISR and ELR, keeps its rank in `former_isr`, and cannot lead. Its broker'
 whether the copy counts again (see `reported_logs`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 
 from metadata.controller.commands.all_commands import BrokerHeartbeat, OfflineReplica

@@ -1,7 +1,5 @@
 """Bulk partition changes for brokers that join or leave, and for requested elections."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reassigning partitions (KIP-455, KIP-860), as Kafka's `ReplicationControlManager` does."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -5,8 +5,6 @@ removes the old replicas. An old replica leaves earlier if the new replica on it
 machine never counts twice towards `min.insync.replicas`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from metadata.image import PartitionImage

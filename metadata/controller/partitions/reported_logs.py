@@ -11,8 +11,6 @@ Each former ISR member is tied to the log directories in which its copy may lie.
 - lost otherwise: until a missing directory returns, or for good if no directory is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Sequence
 from hashlib import blake2b
 from typing import Final

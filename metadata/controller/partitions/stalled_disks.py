@@ -5,8 +5,6 @@ active for the partitions that need it, such as those with a single replica. The
 partitions once its heartbeats report no stall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 
 from metadata.controller.decision import TopicRules, View

@@ -4,8 +4,6 @@ A long request is committed in several steps. Denials are created first and dele
 between allows what is forbidden both before and after the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

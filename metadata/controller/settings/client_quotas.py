@@ -1,7 +1,5 @@
 """Validates and alters client quotas (KIP-546), like Kafka's `ClientQuotaControlManager`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Final

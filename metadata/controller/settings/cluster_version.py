@@ -10,8 +10,6 @@ A new cluster gets the newest level, unless a node of an earlier release takes p
 Release 0.3.0 wrote ACLs and tokens without a level. Its clusters get level 4 when they show such use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError

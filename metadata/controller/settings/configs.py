@@ -1,7 +1,5 @@
 """Changing configs while the cluster runs (KIP-339), as Kafka's `ConfigurationControlManager` does."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final

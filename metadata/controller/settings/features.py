@@ -1,7 +1,5 @@
 """Finalizing features (KIP-584), as Kafka's `FeatureControlManager` does."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks the configs of a topic that wants an Iceberg table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError

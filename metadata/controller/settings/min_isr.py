@@ -4,8 +4,6 @@ A leader with enough in-sync replicas commits records that its ELR lacks. So the
 than in the batch of the new value. Clearing the ELR earlier is safe, and can be done in steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from itertools import islice
 from typing import Final

@@ -1,7 +1,5 @@
 """SCRAM credentials of users (KIP-554), as Kafka's `ScramControlManager` keeps them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Checks the configs of tiered topics, by the rules of Kafka's `LogConfig` (KIP-405, 950 and 1241)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from kafkawire.errors import ErrorCode, KafkaError

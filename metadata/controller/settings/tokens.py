@@ -1,7 +1,5 @@
 """Delegation tokens (KIP-48, KIP-373), as Kafka's `DelegationTokenControlManager` keeps them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from math import inf

@@ -1,7 +1,5 @@
 """Validates manual replica assignments, like Kafka's `ReplicationControlManager`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """Records the choices of users, so that the autopilot leaves them alone, even if it is switched on later."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from uuid import UUID
 

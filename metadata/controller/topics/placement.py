@@ -14,8 +14,6 @@ Chance gives a broker other partners in each partition, so a failed broker's lea
 brokers. If racks differ in size, rack diversity wins over balance, as in Kafka's `StripedReplicaPlacer`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Places the partitions of a command's topics on the cluster's current brokers, in steps."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Sequence
 from contextlib import suppress
 from itertools import cycle

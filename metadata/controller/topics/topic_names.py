@@ -1,7 +1,5 @@
 """Validates topic names by Kafka's rules (`Topic.validate`, `Topic.hasCollision`)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Topics: creation, deletion and growth (Kafka's `ReplicationControlManager`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """`kraft export`, `kraft diff` and `kraft apply`. Each file has a scope, because the clusters are shared."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

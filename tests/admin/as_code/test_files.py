@@ -1,7 +1,5 @@
 """The files of `kraft diff` and `kraft apply`, as people write and save them."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster that one test may break."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """States of a cluster for the tests of pure code."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

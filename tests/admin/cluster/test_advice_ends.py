@@ -1,7 +1,5 @@
 """Follows the advice of the doctor and of the commands, word for word, until nothing is left to do."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`kraft autopilot` and `kraft brokers drain`, on real nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

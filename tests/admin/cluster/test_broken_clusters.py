@@ -1,7 +1,5 @@
 """The doctor, elections and the watcher on clusters with real faults."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

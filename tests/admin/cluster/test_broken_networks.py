@@ -1,7 +1,5 @@
 """`kraft cluster` and the doctor on a real cluster, of which one path is disconnected."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.testing import Cluster

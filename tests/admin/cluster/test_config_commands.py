@@ -1,7 +1,5 @@
 """`kraft configs` on both kinds of cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.frame.options import assignments

@@ -1,7 +1,5 @@
 """All views of a cluster with a dead broker agree, and nodes show their marks."""
 
-from __future__ import annotations
-
 import ssl
 
 import pytest

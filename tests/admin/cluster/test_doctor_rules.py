@@ -1,7 +1,5 @@
 """Each rule of the doctor on given evidence. Each next step is run on a real cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A broker's load, from the scheduler's totals to the doctor's findings."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.private.load import BrokerLoad

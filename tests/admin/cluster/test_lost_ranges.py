@@ -1,7 +1,5 @@
 """The ranges that `kraft topics discard-damaged` offers."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

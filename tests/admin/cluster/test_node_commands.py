@@ -1,7 +1,5 @@
 """The commands that describe nodes, and the watcher, on both kinds of cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.watching.watcher import ClusterWatcher

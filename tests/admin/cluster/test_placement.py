@@ -1,7 +1,5 @@
 """Properties of the planner, and the format of plan files."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """`kraft reassign` and `kraft elect` on both kinds of cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """Commands of which one request fails, as the largest response does on a bad network."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress

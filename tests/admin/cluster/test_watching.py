@@ -1,7 +1,5 @@
 """Rates, time series, the time line and the pace, from given samples."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

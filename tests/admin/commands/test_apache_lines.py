@@ -1,7 +1,5 @@
 """The documented command lines that need Apache Kafka. The cluster is shared, so each name gets a prefix."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Counts and sizes of topics that are only bounds look like bounds."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from cli.commands.topics.topic_views import topic_page, topic_table

@@ -1,7 +1,5 @@
 """Changes of topics say what they would cost, and what they have left undone."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.embedded import run

@@ -1,7 +1,5 @@
 """`kraft topics`, on both kinds of cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Starts a console in the test's event loop, and calls a console's API."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import AsyncIterator

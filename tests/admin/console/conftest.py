@@ -1,7 +1,5 @@
 """A writable console of the shared cluster, and a cluster for one test."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`kraft console`."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import signal

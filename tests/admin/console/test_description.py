@@ -1,7 +1,5 @@
 """The served OpenAPI description is valid, and the API keeps to the description."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """A node's memory of elections."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import msgspec

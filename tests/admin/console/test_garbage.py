@@ -1,7 +1,5 @@
 """The console's process frees its garbage by time, however few objects that garbage has."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

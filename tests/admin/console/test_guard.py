@@ -1,7 +1,5 @@
 """Requests that the console refuses before it asks the cluster."""
 
-from __future__ import annotations
-
 import io
 from ipaddress import ip_network
 

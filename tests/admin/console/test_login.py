@@ -1,7 +1,5 @@
 """A console with a login acts as its user, and the brokers decide."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

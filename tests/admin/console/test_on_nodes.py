@@ -1,7 +1,5 @@
 """A node guards the console, and runs the console in a process of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

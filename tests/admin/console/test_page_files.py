@@ -1,7 +1,5 @@
 """The page's links to its files, and how long a browser may keep each file."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

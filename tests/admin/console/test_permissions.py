@@ -1,7 +1,5 @@
 """A security layer's users and permissions decide each route."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """Exactly the previewed change is applied, and at most once."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

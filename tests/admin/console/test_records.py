@@ -1,7 +1,5 @@
 """Searches, live tails and exports through the API."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """The data of the screens, and the sampling behind them."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import quote
 

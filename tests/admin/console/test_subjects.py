@@ -1,7 +1,5 @@
 """A registry's subjects in the API and in the page, and records that are written with their schema."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

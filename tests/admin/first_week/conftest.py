@@ -1,7 +1,5 @@
 """Thirty tasks of an administrator's first week, six a day, solved by `--help` and the console alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.admin.console.browser.conftest import billing, orders, page

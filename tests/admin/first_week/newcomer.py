@@ -1,7 +1,5 @@
 """An administrator who knows `kraft` only from its help pages."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Monday: get to know the cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topic

@@ -1,7 +1,5 @@
 """Tuesday: requests for topics."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.topics.listing import describe_topic

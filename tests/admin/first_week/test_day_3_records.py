@@ -1,7 +1,5 @@
 """Wednesday: developers ask about their messages."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Thursday: trouble with clients, and a new team."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.access.acl_selection import AclSelection

@@ -1,7 +1,5 @@
 """Friday: the console. Each task begins on the start page, and follows only the words on the screen."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import Page, expect
 

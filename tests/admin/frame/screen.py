@@ -1,7 +1,5 @@
 """A terminal in memory that counts as interactive."""
 
-from __future__ import annotations
-
 import io
 
 from cli.frame.connection import ConnectionOptions

@@ -1,7 +1,5 @@
 """A wrong address, a wrong protocol, and a cluster that is partly down."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """One rule for all commands that change something: both flags, patterns, and a question before destroying."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

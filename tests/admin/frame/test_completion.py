@@ -1,7 +1,5 @@
 """Completion of commands, flags and live names."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """`kraft context import` reads the files of rpk, kcat and Java clients."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Contexts: their file, the choice of a cluster, and protection."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Ctrl-C, a closed pipe and a failure end a command with at most one line."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pty

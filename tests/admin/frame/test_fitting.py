@@ -1,7 +1,5 @@
 """Tables fit a terminal, and remarks stay out of a pipe."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """`topics create` and `topics delete` retry when their broker fails in the middle of the request."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, closing, suppress

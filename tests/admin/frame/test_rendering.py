@@ -1,7 +1,5 @@
 """Tables and documents show any text literally, and the first commands load little."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

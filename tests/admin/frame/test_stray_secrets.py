@@ -1,7 +1,5 @@
 """A secret that a space separates from its key is neither printed nor taken for a command."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 

@@ -1,7 +1,5 @@
 """The error for a command or flag of Kafka's scripts names its equivalent in `kraft`."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

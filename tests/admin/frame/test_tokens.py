@@ -1,7 +1,5 @@
 """Contexts get OAUTHBEARER's tokens from an endpoint, a file or a command."""
 
-from __future__ import annotations
-
 import shlex
 import ssl
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """Dummy credentials for AWS's libraries: in a file, and from a stand-in for STS and EKS Pod Identity."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """The node behind the stand-ins, and an environment that keeps AWS's libraries on this machine."""
 
-from __future__ import annotations
-
 import os
 import ssl
 

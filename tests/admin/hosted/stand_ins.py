@@ -3,8 +3,6 @@
 docs/hosted.md names the sources.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -1,7 +1,5 @@
 """The SDK, the commands and mirrors work on each stand-in, with the settings of docs/hosted.md."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -6,8 +6,6 @@ Three entries are about Java's class path: a missing handler, Kafka Connect's cl
 dependencies. Their counterpart is a missing extra. The lookup of an EC2 instance's role is always off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Two clusters inside the test's event loop, and the mirror `old` between them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from pathlib import Path

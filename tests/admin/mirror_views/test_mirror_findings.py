@@ -1,7 +1,5 @@
 """The doctor's findings on mirrors, and the advice of other commands on mirrored topics."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.private import mirrors as calls

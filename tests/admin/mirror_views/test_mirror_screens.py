@@ -1,7 +1,5 @@
 """A mirror in the metrics of nodes, in the console's API and pages, and in `kraft top`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.console.state import ConsoleOptions

@@ -1,7 +1,5 @@
 """Mirrors in `kraft export`, `kraft diff` and `kraft apply`."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Two clusters that the tests share. A test gives its mirror and its topics its own `name`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.admin.mirrors.sites import Site, two_brokers

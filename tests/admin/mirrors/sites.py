@@ -1,7 +1,5 @@
 """A cluster on either side of a mirror, driven by commands."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 from kraft.admin.operations.errors import OperationError

@@ -1,7 +1,5 @@
 """`kraft mirrors` between two clusters."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

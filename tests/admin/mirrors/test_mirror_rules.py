@@ -1,7 +1,5 @@
 """The obstacles to a promotion, the search for a difference, and the login of a source."""
 
-from __future__ import annotations
-
 from itertools import combinations_with_replacement
 
 import pytest

@@ -1,7 +1,5 @@
 """`kraft top` and the console cancel operations at any moment."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """The requests and the screens of the tools do not grow with the product of brokers and topics."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

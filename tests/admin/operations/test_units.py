@@ -1,7 +1,5 @@
 """Durations, sizes, times, and text for spreadsheets."""
 
-from __future__ import annotations
-
 from datetime import UTC, timedelta, timezone
 from functools import partial
 

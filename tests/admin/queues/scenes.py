@@ -1,7 +1,5 @@
 """Queues, and workers that take and settle tasks when a test says so."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

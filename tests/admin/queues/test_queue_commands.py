@@ -1,7 +1,5 @@
 """`kraft queues`, and the other commands on queues."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import partial

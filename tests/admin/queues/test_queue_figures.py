@@ -1,7 +1,5 @@
 """The arithmetic of a queue's figures, and the doctor's rules, on given groups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A queue in the metrics of nodes and console, in the console's API and pages, and in `kraft top`."""
 
-from __future__ import annotations
-
 import aiohttp
 import pytest
 

@@ -1,7 +1,5 @@
 """Scheduled tasks and the depth of each topic, in the commands, the metrics and the console."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.console.state import ConsoleOptions

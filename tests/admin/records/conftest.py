@@ -1,7 +1,5 @@
 """A command that runs while the test acts, and a cluster that a test has for itself."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from io import StringIO

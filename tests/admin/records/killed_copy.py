@@ -3,8 +3,6 @@
 The point is the first call of FUNCTION after RECORDS records of a copy have been acknowledged.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """A registry with subjects and versions. Tests with the marker `apache` use a real registry as well."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Fills topics, and reads them back with the SDK's plain consumer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

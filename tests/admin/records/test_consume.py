@@ -1,7 +1,5 @@
 """`kraft consume`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """`kraft copy`, within a cluster and between kraft-node and either kind of cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

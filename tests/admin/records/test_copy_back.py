@@ -1,7 +1,5 @@
 """`kraft copy` from a promoted mirror back to its source, which is the shared cluster of either kind."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

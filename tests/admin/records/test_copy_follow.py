@@ -1,7 +1,5 @@
 """`kraft copy --follow`."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 import pytest

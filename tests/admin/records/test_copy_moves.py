@@ -1,7 +1,5 @@
 """`kraft copy` as a move: offsets, codecs, inherited configs, and records or topics that stand in the way."""
 
-from __future__ import annotations
-
 import random
 from contextlib import aclosing
 

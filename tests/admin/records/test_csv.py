@@ -1,7 +1,5 @@
 """`kraft produce` makes a record of each row of a CSV file, or refuses the file in one line."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """`kraft replay` and the SDK return each dead letter to its origin once, whichever of them comes first."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Every format is decoded, and every other value is marked."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A command gives the result that the user means, or one line that names the doubt."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

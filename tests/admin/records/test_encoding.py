@@ -1,7 +1,5 @@
 """`kraft produce` encodes what `kraft consume` decodes, and refuses what does not fit."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The unit of a replay is the failed record, which returns once, for the groups in which it failed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

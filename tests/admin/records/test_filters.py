@@ -1,7 +1,5 @@
 """Filters, and the merge of partitions, without a cluster."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

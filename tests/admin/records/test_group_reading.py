@@ -1,7 +1,5 @@
 """`kraft consume --group`, and the records of `__consumer_offsets`."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

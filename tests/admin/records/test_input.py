@@ -1,7 +1,5 @@
 """Input files as editors, Windows and spreadsheets save them."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """Topics that lose records during a read or between two copies, by retention or an unclean election."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 import pytest

@@ -1,7 +1,5 @@
 """The forms in which `kraft consume` prints: values for a pipe, raw bytes, templates and CSV."""
 
-from __future__ import annotations
-
 import io
 import json
 

@@ -1,7 +1,5 @@
 """`kraft produce`, `kraft replay` and `kraft bench`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`kraft schemas`, on the tests' registry and on Apicurio's."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

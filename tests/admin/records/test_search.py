@@ -1,7 +1,5 @@
 """Searches page through a topic in both directions, and end on every kind of log."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands against the test kit's cluster, whose registry is empty for each test."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.waiting import PATIENCE

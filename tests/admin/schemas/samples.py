@@ -1,7 +1,5 @@
 """Schemas that refer to each other."""
 
-from __future__ import annotations
-
 import json
 
 from tests.admin.records.registry import avro_record

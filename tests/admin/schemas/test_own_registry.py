@@ -1,7 +1,5 @@
 """The SDK, the commands and the test kit use the cluster's registry without a setting."""
 
-from __future__ import annotations
-
 import json
 import runpy
 import sys

@@ -1,7 +1,5 @@
 """The console registers and compares the schemas of the cluster's registry."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.console.login.brokers import BrokerLogin

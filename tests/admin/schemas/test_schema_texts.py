@@ -1,7 +1,5 @@
 """Files of schemas, their entries in YAML, and their differences."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The section `schemas` of `kraft export`, `diff` and `apply`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node before 0.9.0 does not know the registry's call."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes docs/pictures/top.png: `kraft top` on the showcase, after a broker was killed and came back."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Runs `kraft top` under Textual's pilot, presses keys, and reads the screen."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

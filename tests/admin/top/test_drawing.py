@@ -1,7 +1,5 @@
 """Tables, lines and charts of `kraft top`, without a cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.terminal.tables import size

@@ -1,7 +1,5 @@
 """`kraft top` as a process in a real terminal of 80x24."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

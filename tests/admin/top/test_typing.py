@@ -1,7 +1,5 @@
 """The prompt, the words typed into it, and the terminal of its commands, without a cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.frame.connection import ConnectionOptions

@@ -1,7 +1,5 @@
 """A person's walks through `kraft top` at 80x24, on both kinds of cluster."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A broker of a small cluster keeps links to exactly the registered brokers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Requests that a broker forwards for clients do not cost it the link to the controller."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Running nodes with two log directories: a failure, moves and cordons, as an operator sees them."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """In a large cluster, links between brokers open on demand, and rest."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """A broker reports the ends of its leaderless logs only while those logs may win an election."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A broker loses one of its two log directories."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

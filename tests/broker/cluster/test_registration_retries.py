@@ -1,7 +1,5 @@
 """A registering broker survives a controller error."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Restored controllers assign a leader epoch again while the only broker that knows the epoch is down."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Coordinators and transaction markers wait for a roll in a thread, and leave the event loop free."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

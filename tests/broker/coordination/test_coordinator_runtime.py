@@ -1,7 +1,5 @@
 """The coordinator runtime with a minimal shard: named counters."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """The log lines of groups, and their limits."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """The group coordinator on a partition whose topic takes small batches only."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Any

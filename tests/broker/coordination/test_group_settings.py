@@ -1,7 +1,5 @@
 """The keys of KIP-848 groups, as a broker reads them."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import KafkaError

@@ -1,7 +1,5 @@
 """Adding replicas to internal topics that were created with too few brokers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Transaction markers for `__consumer_offsets` when the group coordinator is not ready."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any, cast

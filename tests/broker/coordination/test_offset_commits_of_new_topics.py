@@ -1,7 +1,5 @@
 """Offset commits for partitions that consumers learn of before the coordinator does."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import struct

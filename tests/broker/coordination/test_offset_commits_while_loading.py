@@ -1,7 +1,5 @@
 """Errors returned to transactional producers of each version while a coordinator loads."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 from uuid import UUID

@@ -1,7 +1,5 @@
 """A coordinator takes over while this broker is still opening the logs of topics that have offsets."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

@@ -1,7 +1,5 @@
 """Static members that restart together do not hold the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

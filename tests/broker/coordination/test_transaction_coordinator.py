@@ -1,7 +1,5 @@
 """The transaction coordinator on its runtime: results are sent only after the commit, and then in full."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Marker delivery to moved, waiting and deleted partitions, and despite unresponsive brokers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 

@@ -1,7 +1,5 @@
 """Verification requests to the transaction coordinator, and the state kept for unanswered requests."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Sequence

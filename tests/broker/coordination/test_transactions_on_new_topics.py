@@ -1,7 +1,5 @@
 """A producer adds partitions to its transaction before the coordinator knows them."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

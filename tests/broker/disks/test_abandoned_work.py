@@ -1,7 +1,5 @@
 """A topic is deleted and created again while a thread hangs in a roll of its log."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Producers that outrun the cleaner wait for it, and nobody else does."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

@@ -1,7 +1,5 @@
 """A clean stop syncs a directory's logs together, and the next start opens them from one checkpoint."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 from uuid import UUID

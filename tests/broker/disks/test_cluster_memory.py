@@ -1,7 +1,5 @@
 """A broker remembers its logs' cluster and does not touch them under another cluster's controllers."""
 
-from __future__ import annotations
-
 import random
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Background syncs and retention while replicas are added and removed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

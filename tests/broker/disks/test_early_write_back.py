@@ -1,7 +1,5 @@
 """Ranges are written near the kernel's throttle, and only heavy writers wait. See also `chaos.disks`."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The log cleaner on in-memory storage: choosing logs and aborting a cleaning."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Iterator

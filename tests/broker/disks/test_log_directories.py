@@ -1,7 +1,5 @@
 """Log directories: placement, checkpoints and deletion."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Replicas move between log directories. The numbers name bugs of Apache Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The log scrubber: which brokers it asks for corrupt batches, and how often."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

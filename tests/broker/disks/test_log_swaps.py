@@ -1,7 +1,5 @@
 """The last step of a move between log directories syncs in threads, while the replica takes appends."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A log directory fails, and returns or is replaced. The numbers name bugs of Apache Kafka."""
 
-from __future__ import annotations
-
 import errno
 import math
 import time

@@ -1,7 +1,5 @@
 """The reserve and the ballast, and logs on a disk without a free byte."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

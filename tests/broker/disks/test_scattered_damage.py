@@ -1,7 +1,5 @@
 """All replicas are damaged in one segment. Each batch that has an intact copy is restored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Each way in which a log can lack records at a start is reported, even by a later process."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

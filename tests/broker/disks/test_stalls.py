@@ -1,7 +1,5 @@
 """Only a single hanging disk operation counts as a stall; other delays do not."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

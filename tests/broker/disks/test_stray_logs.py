@@ -1,7 +1,5 @@
 """Logs of topics missing from the metadata are kept for weeks, and are restored by topic id."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """Committed records that a truncation removes are kept as a stray log, within limits."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """A broker's replicas and log directories on two disks in memory, under a controller that commits at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

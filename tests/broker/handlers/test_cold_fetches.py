@@ -1,7 +1,5 @@
 """A node whose disk is slow for one partition, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """A node with nothing in the page cache: hanging reads and long waits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """The timeout of DeleteRecords limits only the wait for followers."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

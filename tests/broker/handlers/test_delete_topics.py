@@ -1,7 +1,5 @@
 """A refused DeleteTopics gets an error that its version knows."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """DescribeTopicPartitions describes a partition as the client's listener sees it."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

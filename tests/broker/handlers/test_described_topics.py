@@ -1,7 +1,5 @@
 """An unchanged topic is encoded once for all Metadata responses."""
 
-from __future__ import annotations
-
 from typing import Any
 from uuid import UUID
 

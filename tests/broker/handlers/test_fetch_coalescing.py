@@ -1,7 +1,5 @@
 """Equal fetches share one read and one encoding, and each keeps its own rights, session, limits and wait."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

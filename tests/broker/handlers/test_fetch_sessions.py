@@ -1,7 +1,5 @@
 """Capacity and eviction of fetch sessions."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """A waiting fetch rereads only changed partitions, with the same result as rereading all."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """An answered request frees its buffers at once. The garbage collector counts objects, and ignores bytes."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 from collections.abc import Iterator

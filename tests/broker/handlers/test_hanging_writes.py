@@ -1,7 +1,5 @@
 """A thread's write of a large batch may outlast its request. The thread must keep the batch's bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

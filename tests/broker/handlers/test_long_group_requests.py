@@ -1,7 +1,5 @@
 """Long lists reach a group's coordinator in parts, and a repeated id does not multiply the response."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A reassignment gives a leader a new epoch. An error would make its producers write twice."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

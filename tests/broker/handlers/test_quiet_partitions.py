@@ -1,7 +1,5 @@
 """A wide fetch session reads only the partitions that changed, and misses no change."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

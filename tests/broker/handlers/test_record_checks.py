@@ -1,7 +1,5 @@
 """Checks of the records in produced batches, and the errors that producers receive."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A small request does not multiply into a huge response or command."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Long requests to a running node go in steps, take bounded memory, and outlive a reset with acks=0."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import cProfile

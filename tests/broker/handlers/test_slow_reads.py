@@ -1,7 +1,5 @@
 """Fetches of few partitions go in steps when their reads are slow, as they are after a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """A broker confirms that it has all previously committed metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Responses to each kind of client while a lost leader's successor is being elected."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any

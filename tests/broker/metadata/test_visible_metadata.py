@@ -1,7 +1,5 @@
 """New partitions become visible to clients once their local logs are open; other changes at once."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from kraft.server.broker.metadata.visible_metadata import without_unopened

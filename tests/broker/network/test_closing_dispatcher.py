@@ -1,7 +1,5 @@
 """A dispatcher that closes in the pass in which a request arrives."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Ordering and buffer limits of one connection, over real sockets with scripted responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

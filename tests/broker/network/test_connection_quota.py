@@ -1,7 +1,5 @@
 """Connection limits of single listeners and addresses, and the creation rate."""
 
-from __future__ import annotations
-
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.network.connection_quota import ConfiguredQuotas, ConnectionCounts
 from metadata.image import MetadataImage

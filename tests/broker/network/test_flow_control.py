@@ -1,7 +1,5 @@
 """The gates of a connection, for every short sequence of events."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

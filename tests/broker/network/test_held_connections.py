@@ -1,7 +1,5 @@
 """Requests and memory of a connection whose current request holds back the later requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

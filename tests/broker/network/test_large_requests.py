@@ -1,7 +1,5 @@
 """Large requests that arrive together leave the event loop to other connections."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

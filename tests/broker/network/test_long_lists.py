@@ -1,7 +1,5 @@
 """Long lists are answered a few items at a time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Long messages are coded in steps and pieces, with the same result as at once."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """Long Produce requests whose partitions get another leader before the last batch is written."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

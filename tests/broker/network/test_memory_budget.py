@@ -1,7 +1,5 @@
 """All requests and responses in progress share one budget, and no use of it can stop another."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

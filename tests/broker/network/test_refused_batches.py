@@ -1,7 +1,5 @@
 """An idempotent producer's first batch gets a retriable error while later batches are in flight."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition
 from kafkawire.records import build_batch, stamp

@@ -1,7 +1,5 @@
 """Produce and Fetch requests have a bounded number of topics."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

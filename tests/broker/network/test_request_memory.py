@@ -3,8 +3,6 @@
 A client that stalls mid-request loses its share when other clients wait. Uses real sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

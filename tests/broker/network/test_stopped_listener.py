@@ -1,7 +1,5 @@
 """A listener that stops closes the connection that it was accepting."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

@@ -3,8 +3,6 @@
 Tests every send path over real sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Long requests share the event loop with short requests. Only the steps advance the clock."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -3,8 +3,6 @@
 Records stay in files, and all other responses share a limit. Uses real sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

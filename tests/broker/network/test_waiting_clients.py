@@ -1,7 +1,5 @@
 """A client that is throttled, slow or silent holds nothing that other clients need. Uses real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

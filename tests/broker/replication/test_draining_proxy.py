@@ -1,7 +1,5 @@
 """A follower keeps fetching over its link while new connections to the leader fail."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The shell between a broker's leaders and the controller: what a reply to an ISR change does."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

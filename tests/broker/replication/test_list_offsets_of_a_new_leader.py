@@ -1,7 +1,5 @@
 """ListOffsets on a new leader that does not yet know its predecessor's high watermark."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A follower compares its logs with the current leader's, and truncates them before it acknowledges."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import count, pairwise

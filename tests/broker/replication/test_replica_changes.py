@@ -1,7 +1,5 @@
 """A broker stays responsive while thousands of partitions open, change leader or are deleted."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Serving and rejecting repair requests from a replica with corrupt batches."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

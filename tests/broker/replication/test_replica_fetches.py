@@ -1,7 +1,5 @@
 """A leader's replies to followers when its disk fails."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The commands of a broker that reaches no share coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The offset up to which a queue's topic may expire. `tests/chaos/test_unfinished_tasks.py` has clusters."""
 
-from __future__ import annotations
-
 import pytest
 
 from coordinator.share_state.batches import pack

@@ -1,7 +1,5 @@
 """A share partition on a real log that is compacted or damaged under it."""
 
-from __future__ import annotations
-
 import pytest
 
 from coordinator.share.acquisition import Acquisition, Allowance

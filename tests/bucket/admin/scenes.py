@@ -1,7 +1,5 @@
 """Gives a running cluster a bucket."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from kraft.admin.operations.backups.changes import create_restore_point

@@ -1,7 +1,5 @@
 """`kraft backups` on a running cluster, and on its bucket alone."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

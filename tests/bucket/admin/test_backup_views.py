@@ -1,7 +1,5 @@
 """The backup in other commands, the doctor, the metrics, the console and `kraft top`."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The verification of catalogs that are built by hand."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Damage in the bucket is found, shown, kept from spreading to the disks, and mended."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

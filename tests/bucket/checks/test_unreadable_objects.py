@@ -1,7 +1,5 @@
 """An object that the store lists and refuses to return counts as damaged in every decision."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.bucket.stores import _NodeStore

@@ -1,7 +1,5 @@
 """The cache of remote reads, with more readers than room."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

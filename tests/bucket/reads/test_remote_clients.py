@@ -1,7 +1,5 @@
 """Real clients read a topic that is larger than the cache, and only in the bucket."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

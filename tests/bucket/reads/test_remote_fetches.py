@@ -1,7 +1,5 @@
 """Requests for tiered records, on shipped brokers in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from functools import partial

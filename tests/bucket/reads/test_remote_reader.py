@@ -1,7 +1,5 @@
 """Readers of a log whose head has left the disk."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

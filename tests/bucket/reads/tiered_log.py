@@ -1,7 +1,5 @@
 """A replica whose head is in a dict, with a cache whose requests the test runs."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from crc32c import crc32c

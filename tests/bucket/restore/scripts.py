@@ -1,7 +1,5 @@
 """Steps of tests on simulated clusters. Each step waits for its effect in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from chaos.bucket.cluster import scripted_cluster

@@ -1,7 +1,5 @@
 """Local logs that are built from remote logs."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A restore gives all that the bucket has, or says what it leaves out. The nodes run in virtual time."""
 
-from __future__ import annotations
-
 import logging
 from logging.handlers import BufferingHandler
 

@@ -1,7 +1,5 @@
 """Restores that meet compaction, moves, full disks, mirrors and forged catalogs."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

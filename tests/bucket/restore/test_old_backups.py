@@ -1,7 +1,5 @@
 """Restores of records and offsets whose retention time has passed."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.bucket.cluster import scripted_cluster

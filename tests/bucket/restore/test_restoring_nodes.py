@@ -1,7 +1,5 @@
 """`kraft-node run --restore`, on real nodes."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Restores of clusters and topics, with the shipped nodes in virtual time."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

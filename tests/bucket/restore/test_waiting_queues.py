@@ -1,7 +1,5 @@
 """A restore that waits for the queues' state logs its cause, and no warnings that follow from the cause."""
 
-from __future__ import annotations
-
 import logging
 from logging.handlers import BufferingHandler
 

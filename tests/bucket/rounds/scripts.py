@@ -1,7 +1,5 @@
 """Steps for tests of simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from itertools import cycle

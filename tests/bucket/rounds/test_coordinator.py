@@ -1,7 +1,5 @@
 """Rounds of whole clusters, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A planned end gets a last round, and a backup that has ended is a finding. In virtual time."""
 
-from __future__ import annotations
-
 import logging
 from logging.handlers import BufferingHandler
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The backup when objects vanish, a cluster is cloned, or the uploads are slow."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """Rounds among real processes, with a folder as the bucket."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

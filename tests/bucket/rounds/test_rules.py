@@ -1,7 +1,5 @@
 """The rules of the snapshot point and of the controller, on a cluster by hand."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import astuple, replace
 

@@ -1,7 +1,5 @@
 """A broker follows the committed catalog, and writes only where the cluster's marker is."""
 
-from __future__ import annotations
-
 import asyncio
 from uuid import UUID
 

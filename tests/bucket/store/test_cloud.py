@@ -1,7 +1,5 @@
 """The failures of cloud stores. Each store has static keys and a loopback endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """All stores behave alike. The tests with SeaweedFS share one server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from uuid import UUID, uuid4

@@ -1,7 +1,5 @@
 """A store's credentials come whole from one source. All logins are dummies, and all servers are local."""
 
-from __future__ import annotations
-
 import json
 import os
 

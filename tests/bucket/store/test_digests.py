@@ -1,7 +1,5 @@
 """No put succeeds unless the store has the bytes that were sent. Each store has a loopback endpoint."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

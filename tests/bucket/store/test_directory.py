@@ -1,7 +1,5 @@
 """The store of `file://` URLs, beyond the common contract."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

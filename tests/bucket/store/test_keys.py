@@ -1,7 +1,5 @@
 """The `object.storage.*` keys of a node."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import KafkaError

@@ -1,7 +1,5 @@
 """Secrets reach a bucket encrypted, or not at all."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

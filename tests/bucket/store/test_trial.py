@@ -1,7 +1,5 @@
 """Real processes and a real S3 server: all disks are lost under a transactional load."""
 
-from __future__ import annotations
-
 import pytest
 from rich.console import Console
 

@@ -1,7 +1,5 @@
 """A short life of a backup on two brokers, which checks its own results."""
 
-from __future__ import annotations
-
 from chaos.bucket.false_answers import FalseAnswers
 from chaos.bucket.objects import ObjectReader, catalog_in
 from chaos.bucket.world import World

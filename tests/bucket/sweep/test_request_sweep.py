@@ -1,7 +1,5 @@
 """Gives each request of a backup's life each kind of wrong answer, one at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """Tiered logs in memory."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from logstore.remote.remote_log import RemoteLog

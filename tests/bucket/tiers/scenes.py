@@ -1,7 +1,5 @@
 """One tiered partition in a simulated cluster."""
 
-from __future__ import annotations
-
 from chaos.bucket.cluster import scripted_cluster
 from chaos.bucket.stores import StoreFault, Trouble
 from kafkawire.apis import ApiKey

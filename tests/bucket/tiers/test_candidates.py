@@ -1,7 +1,5 @@
 """No election drops records of a tiered partition that the bucket has."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.bucket.stores import Trouble

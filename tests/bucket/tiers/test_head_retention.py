@@ -1,7 +1,5 @@
 """Retention of a remote head with 2,000 segments of ten offsets and 100 bytes, one for each millisecond."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

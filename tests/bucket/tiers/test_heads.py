@@ -1,7 +1,5 @@
 """A follower skips the records that the bucket has."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

@@ -1,7 +1,5 @@
 """The old bucket serves, and a move can be cancelled, until the new bucket is complete and read back."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A log with `flush.messages=1` offloads segments only after a thread has recorded their removal."""
 
-from __future__ import annotations
-
 import random
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Tiered partitions on the shipped brokers, in virtual time."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

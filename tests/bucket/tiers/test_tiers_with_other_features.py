@@ -1,7 +1,5 @@
 """Tiered topics as mirrors, as queues, and between log directories."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

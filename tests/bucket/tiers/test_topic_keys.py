@@ -1,7 +1,5 @@
 """The controller checks the keys of tiered topics as Kafka does."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode

@@ -1,7 +1,5 @@
 """The log start of a tiered log never jumps to the local start, and absence stays damage."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

@@ -3,8 +3,6 @@
 Run `python -m tests.bucket.upkeep.daily_cost`. No regular check, expiry or repacking falls into the count.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

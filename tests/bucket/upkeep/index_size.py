@@ -1,7 +1,5 @@
 """Prints the size of a remote log's index, and the memory in which expiry keeps the names of its objects."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from itertools import count

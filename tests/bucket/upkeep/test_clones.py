@@ -1,7 +1,5 @@
 """A clone on another network never deletes the objects of a cluster that lives, however idle that is."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

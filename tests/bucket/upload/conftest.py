@@ -1,7 +1,5 @@
 """Small limits, so that short logs have many segments, objects and pages."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.server.broker.bucket.upload import uploader

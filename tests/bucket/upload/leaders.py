@@ -1,7 +1,5 @@
 """A broker's uploader in virtual time, with real logs and a store in memory. The test is the coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Retention and compaction wait for the bucket, on every replica."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Extents, the tree of spans, and the agreement of epochs, against plain lists."""
 
-from __future__ import annotations
-
 from itertools import count, takewhile
 
 import pytest

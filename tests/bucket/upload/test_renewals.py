@@ -1,7 +1,5 @@
 """A renewal uploads only what compaction has changed, and no replica offloads before it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Random histories of two replicas that compact on their own. Each upload must equal its snapshot point."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

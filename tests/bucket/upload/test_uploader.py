@@ -1,7 +1,5 @@
 """The requests, limits and failures of a leader's uploads."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """File damage by nemeses, and its detection at the end of a run."""
 
-from __future__ import annotations
-
 import errno
 import signal
 import struct

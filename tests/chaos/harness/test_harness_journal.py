@@ -1,7 +1,5 @@
 """Client journals: round trips to events, and live counts."""
 
-from __future__ import annotations
-
 import itertools
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A trial's command line: valid options, and one-line errors."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

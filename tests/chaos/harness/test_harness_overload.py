@@ -1,7 +1,5 @@
 """Which changes of leadership count as failures under overload."""
 
-from __future__ import annotations
-
 import pytest
 
 from chaos.harness.nemeses.overload import Leadership, failovers_between

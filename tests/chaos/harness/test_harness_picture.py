@@ -1,7 +1,5 @@
 """A trial's output: the live view, plain lines and final figures."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, cast
 

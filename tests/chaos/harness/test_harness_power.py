@@ -1,7 +1,5 @@
 """Power losses keep synced data and may lose unsynced data."""
 
-from __future__ import annotations
-
 import errno
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The recovery that a trial waits for after each fault."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """A victim notices that its broker holds it up."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A soak measures the memory that a process has allocated, and not the page cache."""
 
-from __future__ import annotations
-
 import mmap
 import os
 

@@ -1,7 +1,5 @@
 """A soak's options, its pace and its verdict, without processes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes a project's files, and plans or reads them as `dev --compose` does."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from textwrap import dedent

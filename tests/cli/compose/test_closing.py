@@ -1,7 +1,5 @@
 """A listener or a cluster that `dev` cannot serve as the file says stays closed, and the rest starts."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.server.config import ConfigError

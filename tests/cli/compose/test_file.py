@@ -1,7 +1,5 @@
 """Compose's rules: interpolation, files of variables, merging, ports and mounts."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.dev.compose.file.container_files import ContainerFiles, content_of

@@ -1,7 +1,5 @@
 """The logins of test set-ups, on loopback and for callers in containers."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """A path in a service's settings is the container's."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The nodes that `dev` plans for a Compose file, and the one line for a file that cannot work."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

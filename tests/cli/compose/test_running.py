@@ -1,7 +1,5 @@
 """A secured cluster with ZooKeeper, a registry, a proxy and an init container, as other clients see it."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 

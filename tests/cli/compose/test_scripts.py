@@ -1,7 +1,5 @@
 """The topics and users that a service's commands declare are found by reading alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.dev.compose.file.shell import commands_of

@@ -1,7 +1,5 @@
 """Settings that `dev` cannot read never become the defaults of an open broker."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.server.config import ConfigError

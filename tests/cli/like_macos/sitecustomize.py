@@ -3,8 +3,6 @@
 The process calls itself `darwin`, lacks Linux's calls, starts with 256 open files, and may not fork.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import importlib

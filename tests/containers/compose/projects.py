@@ -1,7 +1,5 @@
 """A Compose project for one test, with clients on the host and in the project's network."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

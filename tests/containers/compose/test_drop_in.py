@@ -12,8 +12,6 @@ Each file in `files/` has the settings of a public file, and tells the test in `
 A service with an image of ZooKeeper runs `zookeeper_stand_in.py` instead.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The image on its own, with deploy/compose.yaml, with other users, and with volumes that it must refuse."""
 
-from __future__ import annotations
-
 import signal
 from typing import Any
 

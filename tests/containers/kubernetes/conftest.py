@@ -1,7 +1,5 @@
 """Kubernetes with three workers, in the rig. It uses CPU while idle, so it runs only during a module."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A namespace of the rig's Kubernetes, with the release `kraft` and a counted load."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

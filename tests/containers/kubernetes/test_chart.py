@@ -1,7 +1,5 @@
 """The chart and the manifest under a real Kubernetes, while librdkafka writes numbered records."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

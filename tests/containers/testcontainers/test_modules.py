@@ -1,7 +1,5 @@
 """The Kafka modules of Testcontainers start this image, and a second container finds the records."""
 
-from __future__ import annotations
-
 import shutil
 import uuid
 from collections.abc import Iterator

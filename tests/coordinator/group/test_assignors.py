@@ -1,7 +1,5 @@
 """The `uniform` and `range` assignors: examples and properties."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Classic groups, decision by decision."""
 
-from __future__ import annotations
-
 import itertools
 import struct
 from typing import Any

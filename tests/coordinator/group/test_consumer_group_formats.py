@@ -1,7 +1,5 @@
 """The records of KIP-848 groups, byte for byte as Kafka 4.2 writes them, and against random values."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

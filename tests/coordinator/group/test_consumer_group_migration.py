@@ -1,7 +1,5 @@
 """Group protocol migration in both directions, with and without members."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -4,8 +4,6 @@ Members join, stop, miss replies and crash; topics grow; the coordinator moves. 
 arbitrary delays.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any

@@ -1,7 +1,5 @@
 """KIP-848 groups: replies, errors, timeouts, static members, topics and offsets."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 from uuid import UUID

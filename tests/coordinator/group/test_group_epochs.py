@@ -1,7 +1,5 @@
 """Epochs and targets of KIP-848 groups, and the partitions that members own between two targets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Decisions say who joined, left or expired, and why a group rebalances."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

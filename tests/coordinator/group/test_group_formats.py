@@ -1,7 +1,5 @@
 """Records of `__consumer_offsets`, byte for byte and against damage."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

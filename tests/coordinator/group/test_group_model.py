@@ -4,8 +4,6 @@ Members join, stop, send wrong generations and crash; the coordinator moves. Cli
 rule says otherwise.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

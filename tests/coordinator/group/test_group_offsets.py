@@ -1,7 +1,5 @@
 """Committed offsets: validation, retention and transactions."""
 
-from __future__ import annotations
-
 import itertools
 import struct
 from typing import Any

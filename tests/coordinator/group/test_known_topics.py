@@ -1,7 +1,5 @@
 """The group coordinator's view of the topics."""
 
-from __future__ import annotations
-
 import gc
 from uuid import UUID
 

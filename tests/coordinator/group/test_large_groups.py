@@ -1,7 +1,5 @@
 """Requests to large groups stay cheap, and the rest of the work is done in steps."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 from itertools import islice

@@ -1,7 +1,5 @@
 """The memory of classic members is bounded over all groups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

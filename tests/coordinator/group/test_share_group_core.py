@@ -1,7 +1,5 @@
 """Share groups in the group coordinator's core."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """A share partition, a log of batch boundaries, and a store that merges writes as the coordinator does."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Records that are given back, locks that are claimed from a new leader, and the fair share of locks."""
 
-from __future__ import annotations
-
 import pytest
 
 from coordinator.share.acknowledgements import (

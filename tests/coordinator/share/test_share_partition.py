@@ -1,7 +1,5 @@
 """The rules of a share partition. A number in a test's name is that of a bug in Apache Kafka."""
 
-from __future__ import annotations
-
 import pytest
 
 from coordinator.share import acquisition

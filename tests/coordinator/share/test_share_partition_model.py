@@ -1,7 +1,5 @@
 """Compares a share partition with a model that has one entry for each offset, through random histories."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
 

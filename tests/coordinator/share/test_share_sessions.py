@@ -1,7 +1,5 @@
 """Epochs and limits of share sessions."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """The finished tasks of a mirror's copy, against sets of offsets."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """The share coordinator's core: epochs, merging, Kafka's records, and pruning."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """`__transaction_state` records: known bytes, round trips and invalid bytes."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

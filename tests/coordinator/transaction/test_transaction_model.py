@@ -5,8 +5,6 @@ transaction states. It tracks granted epochs, added partitions, reported outcome
 markers.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Each rule of the transaction coordinator's core, and the error code for each breach."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The image's programs in a folder, which stands for the container's root."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The node that a container's variables and files describe. `tmp_path` is the container's root."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The image's entry point and start scripts run real nodes, without an engine."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Containerfile and compose.yaml."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The users, the stock files and the first process of the image."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Kafka binds exactly the file's listeners, and `PROOFS` has what each kind of lis
 `tests/security/links/test_file_proofs.py` checks over sockets that running nodes enforce such proofs.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

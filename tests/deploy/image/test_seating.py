@@ -1,7 +1,5 @@
 """The decisions of brokers that meet in ZooKeeper."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The image's tools. They run in this process, since the start of a process would cost more than a call."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import re

@@ -1,7 +1,5 @@
 """The warnings and refusals about a node's directories in the image. `tmp_path` is the container's root."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The image beside the real thing: Kafka's tools, a directory that Kafka has written, and ZooKeeper."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

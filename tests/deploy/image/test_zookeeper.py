@@ -1,7 +1,5 @@
 """Brokers that meet in ZooKeeper, or whose ZooKeeper does not respond. Each has a folder as its root."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

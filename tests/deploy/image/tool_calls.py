@@ -7,8 +7,6 @@ real tools on Apache Kafka, so the expectations cannot drift from the original.
 call, give it an empty output, and copy the real output from the failure of `test_with_apache.py`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

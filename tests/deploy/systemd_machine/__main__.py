@@ -1,7 +1,5 @@
 """Builds the machine, boots it twice, and judges the guest's reports."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

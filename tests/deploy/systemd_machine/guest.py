@@ -1,7 +1,5 @@
 """The checks inside the machine. systemd starts this program when the node's unit is ready."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The metrics of `kraft console`, with the help texts that its scrapes have."""
 
-from __future__ import annotations
-
 from kraft.admin.console.exporter import COUNTERS, GAUGES
 from tests.docs.lists.markdown import generated_page, table
 

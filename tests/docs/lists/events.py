@@ -1,7 +1,5 @@
 """The log events: their names and levels from the calls that log them, and their meanings from a table."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

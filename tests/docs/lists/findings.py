@@ -1,7 +1,5 @@
 """The findings of `kraft doctor`, from a table that is compared with the rules' code."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The settings of other Kafka clients that the SDK accepts, and the options of Celery's Redis transport."""
 
-from __future__ import annotations
-
 from kraft.celery import redis_options
 from kraft.sdk.settings import dialects
 from tests.docs.lists.markdown import as_code, generated_page, table

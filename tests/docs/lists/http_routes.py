@@ -1,7 +1,5 @@
 """The routes of the HTTP API, with the texts that its OpenAPI description has."""
 
-from __future__ import annotations
-
 from kraft.server.http_api.table import ROUTES
 from tests.docs.lists.markdown import generated_page, table
 

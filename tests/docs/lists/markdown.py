@@ -1,7 +1,5 @@
 """The parts that the lists' pages share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from tests.docs.wrapping import wrapped

@@ -1,7 +1,5 @@
 """The function that renders each page."""
 
-from __future__ import annotations
-
 from tests.docs.lists import console_metrics, events, findings, foreign_settings, http_routes, routes
 from tests.docs.snippets import ROOT
 

@@ -1,7 +1,5 @@
 """The routes of the console's API, with the summaries and permissions that its OpenAPI description has."""
 
-from __future__ import annotations
-
 from kraft.admin.console.routes import ROUTES
 from tests.docs.lists.markdown import as_code, generated_page, table
 

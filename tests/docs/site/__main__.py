@@ -1,7 +1,5 @@
 """Builds the site into build/docs/site. Fails for a broken link, or for a file from another host."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

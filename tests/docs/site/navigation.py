@@ -1,7 +1,5 @@
 """Reads the site's navigation from the manual's index."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 

@@ -1,7 +1,5 @@
 """Gathers the pages, and everything that they link to, in one folder."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

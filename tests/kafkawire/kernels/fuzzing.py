@@ -7,8 +7,6 @@ For the section of each seed:
 - Validation and the decoder accept the same sections, and among them every intact one.
 """
 
-from __future__ import annotations
-
 import argparse
 import faulthandler
 import struct

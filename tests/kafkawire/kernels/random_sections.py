@@ -1,7 +1,5 @@
 """Random records sections, intact and damaged, from an encoder that shares no code with the kernels."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import NamedTuple

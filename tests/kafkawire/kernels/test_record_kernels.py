@@ -1,7 +1,5 @@
 """The record kernels, compiled and uncompiled, on intact and malformed records."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Logs with gaps: replication, truncation, epoch comparison, and recovery after every kind of stop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import pytest

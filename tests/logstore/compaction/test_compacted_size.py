@@ -1,7 +1,5 @@
 """The size of a compacted log follows its keys, however its producer writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

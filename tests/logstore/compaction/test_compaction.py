@@ -1,7 +1,5 @@
 """Records that compaction keeps, removes or leaves untouched."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import struct

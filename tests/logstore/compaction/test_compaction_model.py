@@ -1,7 +1,5 @@
 """A compacted log against a model of all writes: compaction never changes a reader's final state."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The kernel's throttle for writes, of the machine and of cgroups."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads of the medium, with direct I/O and on a file system without it."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

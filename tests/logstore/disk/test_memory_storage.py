@@ -1,7 +1,5 @@
 """Disk failures simulated by `MemoryStorage`."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The contract that every storage implementation must meet."""
 
-from __future__ import annotations
-
 import pytest
 
 from logstore.disk.storage import DirectoryNames, Storage, StorageError

@@ -1,7 +1,5 @@
 """Large files are written back in pieces, so that disk progress is observable."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """All that a log answers, and the same answers derived from a plain list of its batches by Kafka's rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A missing file that the manifest lists is damage. A stop during any change is not taken for damage."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

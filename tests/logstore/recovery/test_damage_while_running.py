@@ -1,7 +1,5 @@
 """Files that change under an open log: every reader reports the damage, and none passes it on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

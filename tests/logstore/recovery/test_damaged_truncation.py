@@ -4,8 +4,6 @@ A follower stays electable while it truncates. With a shorter log it could win a
 replicas would then drop committed records.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The entries beside a segment: they convict a batch that disagrees, and their own faults convict nothing."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """One damage never touches a log's state, since either a batch or its entry is left."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Recovery keeps the leader epochs of a corrupt batch. A repair accepts only batches of the known epoch."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """What a hole does to the leader epochs that recovery derives, and to the proof that a repair demands."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

@@ -1,7 +1,5 @@
 """A replica with another history has batches at the right offsets, which a repair must not take."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.rotten_logs import SMALL, WITH_ENTRIES, Replica, append, readable, repair_all, rot

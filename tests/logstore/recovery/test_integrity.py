@@ -1,7 +1,5 @@
 """Bit rot in synced data is never served, and is repaired from another replica."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

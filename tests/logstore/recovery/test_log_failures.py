@@ -1,7 +1,5 @@
 """Full disks, I/O errors and failed syncs: acknowledged writes stay, and other writes leave no trace."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

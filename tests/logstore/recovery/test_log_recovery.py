@@ -1,7 +1,5 @@
 """Opening a log with torn, corrupt, missing or leftover files."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A closed segment that is missing or has lost its end counts as damage, and is never skipped."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError

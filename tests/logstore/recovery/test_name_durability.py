@@ -3,8 +3,6 @@
 A create, rename or unlink is durable only after a sync of its directory, not of a file.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

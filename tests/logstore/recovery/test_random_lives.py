@@ -4,8 +4,6 @@ A life mixes transactions, epochs, truncations and deletions with every kind of 
 Snapshots and checkpoints are frequent, so that a short log has them. Each seed has another configuration.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable

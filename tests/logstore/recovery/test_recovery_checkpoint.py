@@ -1,7 +1,5 @@
 """A recovery from a checkpoint decodes few batches, and has the same result as a full recovery."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

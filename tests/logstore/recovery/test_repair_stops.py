@@ -1,7 +1,5 @@
 """Repairs interrupted at any point by a process stop or power loss."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

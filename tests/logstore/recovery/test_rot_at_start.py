@@ -1,7 +1,5 @@
 """A flipped bit never prevents opening a log, and loses nothing that another replica has."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.records import headers

@@ -1,7 +1,5 @@
 """A corrupt batch costs neither the records after it nor the broker."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Corruption that hides the start or the end of a transaction leaves no trace after the repair."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

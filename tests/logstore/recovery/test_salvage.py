@@ -1,7 +1,5 @@
 """Intact batches beside damage are found with bounded work, and nothing else passes for a batch."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

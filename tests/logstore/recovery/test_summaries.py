@@ -1,7 +1,5 @@
 """A log that opens from its summary equals the log that opens from its files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """A truncation is durable before new data replaces the truncated data."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

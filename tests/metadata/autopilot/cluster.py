@@ -1,7 +1,5 @@
 """A cluster whose autopilot decides and acts at once, and whose replicas copy when the test says so."""
 
-from __future__ import annotations
-
 from collections import Counter
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """A decision costs as much as the changes and the moves, at any size. Work is counted in function calls."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The autopilot's repairs weaken no guarantee for longer than they must, and fill no disk."""
 
-from __future__ import annotations
-
 from metadata.autopilot.obstacles import ObstacleKind
 from metadata.autopilot.survey import MAX_COPIES
 from metadata.controller.commands.autopilot_commands import SetDrain

@@ -1,7 +1,5 @@
 """Any cluster comes to rest, and no round lowers its safety. `AutopilotCluster` checks each change."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 

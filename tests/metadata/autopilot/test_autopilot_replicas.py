@@ -1,7 +1,5 @@
 """Growth, balance, replacement and drains, decided and carried out on a controller without a quorum."""
 
-from __future__ import annotations
-
 from collections import Counter
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """What the autopilot's status says of sizes."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kafkawire.steps import run_to_end

@@ -1,7 +1,5 @@
 """The autopilot's timers go on through the controllers' elections."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from metadata.autopilot.memory import AutopilotMemory

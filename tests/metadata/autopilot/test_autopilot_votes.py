@@ -1,7 +1,5 @@
 """The voters that the autopilot keeps, and the clocks by which nodes count as settled or lost."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """After unclean stops the replicas' logs are compared, and the best log is elected."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

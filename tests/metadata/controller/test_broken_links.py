@@ -1,7 +1,5 @@
 """The controller moves leaders and shrinks ISRs by the links that brokers report as broken."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import combinations, permutations
 from typing import Any

@@ -1,7 +1,5 @@
 """A broker starts only if most machines have its time."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """`cluster.version` rises only when every node supports the level, and gates what older nodes cannot read."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Registration, heartbeats, fencing, controlled shutdown, takeover."""
 
-from __future__ import annotations
-
 from math import inf
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Quotas and credentials in the metadata and its snapshots."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Any

@@ -1,7 +1,5 @@
 """IncrementalAlterConfigs: operations, limits, errors."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.errors import ErrorCode

@@ -1,7 +1,5 @@
 """Finalizing features is atomic per request and needs support from every broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

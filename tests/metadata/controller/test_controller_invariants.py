@@ -1,7 +1,5 @@
 """Each invariant of the controller finds the records that break it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The controller gives ids to joining nodes, and rotates the join token."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -3,8 +3,6 @@
 A cleanly elected leader always has every committed record.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, field

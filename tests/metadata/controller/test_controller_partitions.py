@@ -1,7 +1,5 @@
 """ISR changes, elections and eligible leader replicas of one partition."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

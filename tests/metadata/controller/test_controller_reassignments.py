@@ -1,7 +1,5 @@
 """Reassignments add replicas and wait for them before removing the old replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Creating, deleting and growing topics: results, limits, and the errors that Kafka gives."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import cbor2

@@ -1,7 +1,5 @@
 """After all replicas die, the last to leave the ISR leads, unless its disk was replaced."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

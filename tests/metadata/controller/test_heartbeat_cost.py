@@ -1,7 +1,5 @@
 """The work of a heartbeat does not follow the number of brokers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from math import inf

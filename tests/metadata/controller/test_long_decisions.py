@@ -1,7 +1,5 @@
 """Decisions on thousands of partitions: in short steps, each of which leaves a valid state."""
 
-from __future__ import annotations
-
 import random
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Replica placement: even within each topic and over all topics, and rack-aware."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Sequence

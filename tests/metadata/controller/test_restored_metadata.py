@@ -1,7 +1,5 @@
 """The controller detects a metadata log that is new or older than the brokers' logs."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

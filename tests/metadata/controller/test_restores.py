@@ -1,7 +1,5 @@
 """The controller's part in restores."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A broker with a hung disk is fenced only if other brokers can take over."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

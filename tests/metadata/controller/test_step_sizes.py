@@ -1,7 +1,5 @@
 """No step of a large command is long. Work is counted in function calls, which no machine changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from metadata.controller.commands.acl_commands import AclCreation, CreateAcls

@@ -1,7 +1,5 @@
 """Each unclean election is counted and logged with its reason."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.process.events import Events, HumanFormatter

@@ -1,7 +1,5 @@
 """The changes of the voters that the active controller makes unasked, and the errors of requests."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

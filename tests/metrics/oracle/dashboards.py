@@ -9,8 +9,6 @@ Grafana does not run. A panel has data on Kafka if one of its selectors finds a 
 if each of those selectors finds a series here too. `exporter_series.py` stands for kafka_exporter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -5,8 +5,6 @@ the high watermark minus the committed offset. A partition without a commit has 
 the sum of the offsets, but not in the sum of the lags.
 """
 
-from __future__ import annotations
-
 from tests.metrics.oracle.scrapes import Series, parse
 
 _OF_PARTITION = (

@@ -1,7 +1,5 @@
 """One load for two brokers of any Kafka, after which most metrics have known values."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any

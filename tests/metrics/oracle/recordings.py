@@ -1,7 +1,5 @@
 """The names that the JMX exporter has served for Apache Kafka after the load. `dashboards.py` renews them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

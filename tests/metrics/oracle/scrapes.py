@@ -1,7 +1,5 @@
 """Runs Apache Kafka with the JMX exporter and kafka_exporter, and reads the series of any exporter."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A metric with a name of Kafka's exporters has their labels and their values."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node process for the tests of the SDK."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

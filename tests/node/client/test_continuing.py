@@ -1,7 +1,5 @@
 """Clients of a real node continue after failed batches, cancelled polls and late topics."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Group consumers against a real node: assignments, start positions and member loss."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """SDK transactions against a real node: atomicity, exactly-once and fencing."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Sequence

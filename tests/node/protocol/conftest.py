@@ -4,8 +4,6 @@ All tests of a worker deliberately share the process, since no client input may 
 traceback at the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Members of share groups that send exact requests."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Iterable

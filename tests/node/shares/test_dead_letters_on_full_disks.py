@@ -1,7 +1,5 @@
 """Dead letters and retention do not wait for each other on a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

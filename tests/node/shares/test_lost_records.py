@@ -1,7 +1,5 @@
 """A log loses records that a share group has finished, and other records take their offsets."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import closing

@@ -1,7 +1,5 @@
 """confluent-kafka's ShareConsumer on one node with default settings, and through a failover."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

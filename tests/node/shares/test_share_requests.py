@@ -1,7 +1,5 @@
 """ShareFetch and ShareAcknowledge over a socket, on one node. The tests share the node, but no group."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Records of the topic `_schemas`, as pairs of a key and a value."""
 
-from __future__ import annotations
-
 import json
 
 

@@ -1,7 +1,5 @@
 """Imports and mirrors between clusters of processes."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from uuid import UUID

@@ -1,7 +1,5 @@
 """The replay of other registries' logs."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.private.registry_values import MAX_NUMBER, Config

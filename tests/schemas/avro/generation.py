@@ -1,7 +1,5 @@
 """Makes Avro schemas, and random pairs of similar schemas. Some of the random schemas are invalid."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Validity, printing and verdicts equal those of Apache Avro for Java."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections import Counter

@@ -1,7 +1,5 @@
 """Validation, printing, normalization and references of Avro schemas."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The refusals, remedies and warnings for changes of Avro schemas."""
 
-from __future__ import annotations
-
 import json
 import re
 from copy import deepcopy

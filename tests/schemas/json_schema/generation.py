@@ -1,7 +1,5 @@
 """Makes JSON Schemas, random pairs of similar schemas, and documents that tell such schemas apart."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from itertools import product
 from random import Random

@@ -1,7 +1,5 @@
 """A verdict without findings promises that the reader accepts each document of the writer."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from random import Random

@@ -1,7 +1,5 @@
 """Drafts, printing and references of JSON Schemas."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from random import Random

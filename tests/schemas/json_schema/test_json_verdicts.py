@@ -1,7 +1,5 @@
 """The rules, remedies and warnings for changes of JSON Schemas."""
 
-from __future__ import annotations
-
 import json
 import re
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """An app with its results in a database, in the set-ups of docs/sdk/celery.md. As a program, runs chords."""
 
-from __future__ import annotations
-
 import os
 
 from celery import Celery, chord

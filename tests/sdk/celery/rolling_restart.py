@@ -3,8 +3,6 @@
 `python -m tests.sdk.celery.rolling_restart 10000` does so with early and then with late acknowledgements.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import sys

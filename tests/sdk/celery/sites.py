@@ -1,7 +1,5 @@
 """A Celery site for one test: a namespace, a client app, and real workers."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

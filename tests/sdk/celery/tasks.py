@@ -1,7 +1,5 @@
 """The app of the tests' workers. `CELERY_TEST` has the settings as JSON, and `CELERY_FOLDER` the journal."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import multiprocessing

@@ -1,7 +1,5 @@
 """Chords need no Redis: Celery's database backends join them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """One tour of the transport's features: on Apache Kafka, and on three brokers with the manual's ACLs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Nobody waits for ever for a task that has become a dead letter."""
 
-from __future__ import annotations
-
 from itertools import islice
 from pathlib import Path
 

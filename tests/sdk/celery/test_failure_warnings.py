@@ -1,7 +1,5 @@
 """A refused request is reported as a warning, and the same program is silent once the request succeeds."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """The transport through kombu alone: options, routing, and the outcomes of messages."""
 
-from __future__ import annotations
-
 import ssl
 import uuid
 from collections.abc import Iterator

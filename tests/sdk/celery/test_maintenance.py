@@ -1,7 +1,5 @@
 """Stops, restarts and lost locks repeat no task, and cost no attempt."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The order in which a worker begins its tasks, and the tasks that it takes before their time."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """`basic_get` on a shared queue."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

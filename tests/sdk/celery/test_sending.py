@@ -1,7 +1,5 @@
 """The sending half of the transport, with Celery applications and kombu consumers in the test's process."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """The work of one `delay()`, in counts. The median leaves out what other tasks of the loop do meanwhile."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from statistics import median_low

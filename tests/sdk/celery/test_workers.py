@@ -1,7 +1,5 @@
 """Real Celery workers on real nodes."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """A gateway in front of the shared broker, and a topic behind that gateway."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Callable
 

@@ -1,7 +1,5 @@
 """A gateway in front of a real broker, which imitates managed services and other implementations."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import Counter, deque

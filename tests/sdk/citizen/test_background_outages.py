@@ -1,7 +1,5 @@
 """A background handler outlasts an outage, at whichever of its requests the outage begins."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable

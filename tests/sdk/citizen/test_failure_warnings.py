@@ -1,7 +1,5 @@
 """A refused or lost request is reported as a warning, and the same program is silent once it succeeds."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

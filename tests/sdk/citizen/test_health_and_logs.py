@@ -1,7 +1,5 @@
 """An outage, a rebalance and a stalled reader, as the log and `health()` show them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -3,8 +3,6 @@
 Both clusters have the same secret, and therefore the same cluster id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """The client behind a gateway that behaves like managed services, tiered storage and other brokers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

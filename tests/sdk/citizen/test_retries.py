@@ -1,7 +1,5 @@
 """The policy for retries, and its use for token functions and registries."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

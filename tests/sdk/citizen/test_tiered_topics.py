@@ -1,7 +1,5 @@
 """The commands on a topic with remote segments, which DescribeLogDirs does not count."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """The one Django project of the test's process, and a client of its cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

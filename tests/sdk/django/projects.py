@@ -1,7 +1,5 @@
 """A Django project in the test's process, with real workers. A process can set up Django only once."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """The tests' tasks, as a project writes them. Tasks and signals leave lines in the journal."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import fcntl

@@ -1,7 +1,5 @@
 """Django's tasks on a real node, with real workers: `django.tasks` on Django 6, and else its backport."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import signal

@@ -1,7 +1,5 @@
 """A killed task's statement does not commit later, on a real MariaDB."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Whoever ends or retries a call cleans up after it, on a real PostgreSQL."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

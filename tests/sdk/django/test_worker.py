@@ -1,7 +1,5 @@
 """The life of `kraft_worker`: its start, its limits, reloading, and a cluster that comes back empty."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

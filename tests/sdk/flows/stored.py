@@ -1,7 +1,5 @@
 """Reads all committed records of a topic with one partition."""
 
-from __future__ import annotations
-
 import kraft
 from kraft.sdk.outgoing import EncodedRecord
 

@@ -1,7 +1,5 @@
 """`Reader.handle_batches`: a batch is retried as a whole, and only its failing records are set aside."""
 
-from __future__ import annotations
-
 import pytest
 
 import kraft

@@ -1,7 +1,5 @@
 """`send(after=...)` on real brokers. The simulations check the times."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import pickle

@@ -1,7 +1,5 @@
 """Flows with deleted topics, slow networks, and the application's own pauses and seeks."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

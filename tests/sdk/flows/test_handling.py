@@ -1,7 +1,5 @@
 """`Reader.handle`: concurrency, retries, dead letters and their replay."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import re

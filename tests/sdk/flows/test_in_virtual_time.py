@@ -1,7 +1,5 @@
 """Timeouts, rebalances and delays on a healthy cluster, where virtual time makes each moment exact."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """The order of each key, and the offsets that concurrent handling may commit."""
 
-from __future__ import annotations
-
 import random
 
 from kraft.client.consuming.offset_lookup import TopicPartition

@@ -1,7 +1,5 @@
 """Losses that random faults rarely hit: unanswered commits, and members that miss their own expulsion."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

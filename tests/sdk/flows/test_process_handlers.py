@@ -1,7 +1,5 @@
 """`Processor.handle`: retries and dead letters, with each record's output stored once."""
 
-from __future__ import annotations
-
 import pytest
 
 import kraft

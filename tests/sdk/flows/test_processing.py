@@ -1,7 +1,5 @@
 """`Topic.process` stores each record's output once, however the loop is left."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The marks of replayed dead letters, as an offset with metadata."""
 
-from __future__ import annotations
-
 import random
 
 from hypothesis import given

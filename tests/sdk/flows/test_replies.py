@@ -1,7 +1,5 @@
 """`Topic.request` gets the reply to its own request, or a clear error."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 

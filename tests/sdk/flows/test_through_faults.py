@@ -1,7 +1,5 @@
 """Nothing is lost, duplicated or early while brokers and applications crash, pause and disconnect."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable

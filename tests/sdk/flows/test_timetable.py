@@ -1,7 +1,5 @@
 """The timetable delivers each delayed record once, in order and on time, with any capacity."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """`Client.transaction` makes all its records visible, or none."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

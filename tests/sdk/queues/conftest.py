@@ -1,7 +1,5 @@
 """A client of a broker with share groups, and a topic of numbers. The client must leave no task behind."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """The parts of the engine that decide without I/O, and the checks that need no broker."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

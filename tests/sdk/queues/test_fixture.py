@@ -1,7 +1,5 @@
 """The fixture `kafka` forgets queues, and a queue says what its ACLs do not allow."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Rates, locks, stops and faults of queues, where virtual time makes each moment exact."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

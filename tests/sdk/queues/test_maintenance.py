@@ -1,7 +1,5 @@
 """Restarts of brokers and workers repeat no task, and cost no attempt."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """The order in which a worker takes ranked topics, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

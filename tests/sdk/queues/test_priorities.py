@@ -1,7 +1,5 @@
 """Priorities and the order of topics, against kraft-node and Apache Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """The main paths of queues, against kraft-node and Apache Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import threading

@@ -1,7 +1,5 @@
 """A worker keeps its signal handlers and sockets from the children of its tasks, and waits at its start."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

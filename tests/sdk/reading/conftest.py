@@ -1,7 +1,5 @@
 """A client, a filled topic, and the options of a group member in each protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

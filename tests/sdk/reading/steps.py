@@ -1,7 +1,5 @@
 """Helpers that the tests of readers share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A topic as an Arrow table has the values that its records have. pyarrow loads only when a test runs."""
 
-from __future__ import annotations
-
 import enum
 import pickle
 import sys

@@ -1,7 +1,5 @@
 """Heartbeats, timeouts and cancellation do not depend on a handler that never awaits."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Only handled records are committed, however a reader ends."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

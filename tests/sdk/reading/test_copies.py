@@ -1,7 +1,5 @@
 """Records and batches without a client: copies for other processes, and those of unit tests."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import multiprocessing

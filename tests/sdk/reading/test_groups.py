@@ -1,7 +1,5 @@
 """Rebalances in both protocols, static members, and groups that librdkafka or Java shares."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

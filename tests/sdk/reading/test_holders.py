@@ -1,7 +1,5 @@
 """Only the task or thread that took a record finishes the record, in each way of reading."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

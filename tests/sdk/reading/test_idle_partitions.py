@@ -1,7 +1,5 @@
 """A record costs a reader or a worker the same work, however many idle partitions it has."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable

@@ -1,7 +1,5 @@
 """Readers under timeouts and faults, in simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """A job that fails commits no unwritten work, however it takes its records."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from contextlib import nullcontext, suppress

@@ -1,7 +1,5 @@
 """A reader logs each move of its position past records that it has not handed out."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Readers without a group: records, batches, positions, patterns and bad input."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from datetime import UTC, datetime, timedelta

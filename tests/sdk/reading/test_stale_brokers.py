@@ -1,7 +1,5 @@
 """Clients whose broker answers, but is disconnected from its cluster or refuses heartbeats."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A table has the latest value of each key, follows its topic, and says when it cannot."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

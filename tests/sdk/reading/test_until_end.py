@@ -1,7 +1,5 @@
 """Readers that end after the records of their start, and the values of a whole topic."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The bytecode of this Python version tells `break` from an exception, and `finally` from `except`."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import nullcontext, suppress

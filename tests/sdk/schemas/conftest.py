@@ -1,7 +1,5 @@
 """A small registry that fails on demand. Tests with the marker `apache` use a real registry."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Types for the tests of schemas, and the calls that a topic makes to a serializer."""
 
-from __future__ import annotations
-
 import enum
 import tempfile
 import uuid

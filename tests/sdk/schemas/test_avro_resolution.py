@@ -1,7 +1,5 @@
 """A value that was written with another Avro schema arrives as it was sent, or raises."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, time

@@ -1,7 +1,5 @@
 """A registry's ids and subjects are unique only within a context."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from dataclasses import make_dataclass

@@ -1,7 +1,5 @@
 """Types as Avro, Protobuf and JSON Schema."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import make_dataclass

@@ -1,7 +1,5 @@
 """Apicurio's registry, Confluent's serializers for Python, and Apicurio's Avro serializers for Java."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

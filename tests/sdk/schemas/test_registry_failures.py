@@ -1,7 +1,5 @@
 """Registries that are down, refuse, or hold unusable schemas."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 

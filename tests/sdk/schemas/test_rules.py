@@ -1,7 +1,5 @@
 """The SDK executes no data contract rules, and says so to each producer and consumer that they concern."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

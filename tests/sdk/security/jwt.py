@@ -1,7 +1,5 @@
 """Unsigned tokens, which Apache Kafka's built-in OAUTHBEARER validator accepts."""
 
-from __future__ import annotations
-
 import base64
 import json
 

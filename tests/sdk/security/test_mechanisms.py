@@ -1,7 +1,5 @@
 """The SASL mechanisms, message by message."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

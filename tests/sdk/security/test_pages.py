@@ -1,7 +1,5 @@
 """Runs the snippets that need secured listeners or a registry."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

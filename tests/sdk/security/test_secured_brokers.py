@@ -1,7 +1,5 @@
 """TLS and SASL against the listeners of Apache Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Keywords, other clients' dictionaries, properties files and JAAS lines."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import ssl

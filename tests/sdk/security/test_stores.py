@@ -1,7 +1,5 @@
 """Certificates and keys in each format, judged by a TLS handshake in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from pathlib import Path

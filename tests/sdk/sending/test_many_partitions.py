@@ -1,7 +1,5 @@
 """A client's timers, tasks and requests do not grow with the partitions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -3,8 +3,6 @@
 With a shell as the command, many runs of `pytest -m apache` use the same servers.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

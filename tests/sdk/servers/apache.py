@@ -1,7 +1,5 @@
 """One Apache Kafka broker with a listener for each kind of security."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Three Apache Kafka brokers in one JVM, with the listeners, users and ACLs of the single broker."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

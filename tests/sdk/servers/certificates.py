@@ -1,7 +1,5 @@
 """Makes the certificates of TLS tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trustme

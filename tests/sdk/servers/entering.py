@@ -1,7 +1,5 @@
 """Keeps a server running across tests, which each have their own event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """One Apache Kafka node that a test may kill, and start again."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

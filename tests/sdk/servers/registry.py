@@ -1,7 +1,5 @@
 """Apicurio's schema registry, with its database in memory."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

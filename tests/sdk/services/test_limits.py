@@ -1,7 +1,5 @@
 """Each wait for a dead broker or a slow handler ends when its setting says so. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Parts that the simulated programs share. `SIMULATION_HISTORIES=1000` runs the programs longer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

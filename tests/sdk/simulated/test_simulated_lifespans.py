@@ -1,7 +1,5 @@
 """Services that open a reader in one task and loop in another, as a web server's lifespan does."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """Reading under faults, with both group protocols: no record is skipped."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

@@ -1,7 +1,5 @@
 """Sending under faults: an acknowledged record is stored once and in order."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

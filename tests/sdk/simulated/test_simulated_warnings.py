@@ -1,7 +1,5 @@
 """A warning appears with its cause, and ends with its remedy or with the failure that it reports."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

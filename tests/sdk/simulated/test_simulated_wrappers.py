@@ -1,7 +1,5 @@
 """No automatic commit and no rebalance commits the records that a job has only collected."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

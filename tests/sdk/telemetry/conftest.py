@@ -1,7 +1,5 @@
 """A client with telemetry and a topic of numbers. Closing the client must leave no task behind."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

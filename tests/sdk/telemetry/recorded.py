@@ -1,7 +1,5 @@
 """OpenTelemetry's SDK with exporters in memory. No test touches the global providers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from opentelemetry.sdk.metrics import MeterProvider

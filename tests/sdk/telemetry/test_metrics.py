@@ -1,7 +1,5 @@
 """The metrics count what happened, and tell the truth about a stuck reader and an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

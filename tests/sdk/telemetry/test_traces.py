@@ -1,7 +1,5 @@
 """Spans follow the conventions for messaging, and a trace follows its record wherever the record goes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from contextlib import suppress

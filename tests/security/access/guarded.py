@@ -1,7 +1,5 @@
 """Nodes with an authorizer, whose users log in with PLAIN, and requests in exact bytes."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """The limits of the audit log, and the cached decisions of a connection."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections import Counter

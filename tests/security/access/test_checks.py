@@ -1,7 +1,5 @@
 """What happens when rights differ within a request, or change while a client is connected."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 from uuid import UUID, uuid4

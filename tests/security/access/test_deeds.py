@@ -1,7 +1,5 @@
 """Nobody gains a right through what a broker or the SDK does; see interop/security/matrix/deeds.py."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

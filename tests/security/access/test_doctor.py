@@ -1,7 +1,5 @@
 """The doctor finds the one broker whose file lacks the authorizer."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Sends every request of the API table, in every version. A new request is covered without a change here."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any, get_args, get_origin, get_type_hints

@@ -1,7 +1,5 @@
 """The audit log shows the argument that a private call acts on, however the client has spelled it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.access.acls import AclOperation, ResourceType

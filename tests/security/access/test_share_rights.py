@@ -1,7 +1,5 @@
 """A waiting ShareFetch follows changes of the ACLs."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """A broker has the ACLs before its first client, and names settings that protect less than they seem to."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

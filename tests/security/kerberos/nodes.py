@@ -1,7 +1,5 @@
 """The settings of nodes whose listener LOGIN has Kerberos."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kraft.launch.children import reserve_port

@@ -3,8 +3,6 @@
 The KDC serves the default realm, and a second realm whose users the first one trusts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

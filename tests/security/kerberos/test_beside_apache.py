@@ -1,7 +1,5 @@
 """Apache Kafka as the oracle of the rules, and as the broker of our client."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from pathlib import Path

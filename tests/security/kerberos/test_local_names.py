@@ -1,7 +1,5 @@
 """The rules for user names. test_beside_apache.py checks these and random cases with Kafka's code."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.server.security.kerberos.local_names import LocalNames

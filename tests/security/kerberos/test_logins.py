@@ -1,7 +1,5 @@
 """Our client and our node, with a real KDC."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Java, kcat, kafka-python and aiokafka write and read with Kerberos, each as a user of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

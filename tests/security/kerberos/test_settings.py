@@ -1,7 +1,5 @@
 """The settings of nodes and clients. These tests need neither a KDC nor the library."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

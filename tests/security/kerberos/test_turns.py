@@ -1,7 +1,5 @@
 """The threads on which a client waits for its KDC."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

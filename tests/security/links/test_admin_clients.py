@@ -1,7 +1,5 @@
 """Kafka's admin clients on a controller's port (KIP-919): what they get, and who is refused."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """`anonymous.access` opens each service by itself, and the ACLs judge its callers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

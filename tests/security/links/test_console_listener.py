@@ -1,7 +1,5 @@
 """Which of the brokers' listeners a node's console uses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 `KAFKA` has the rule of each kind of listener, from `SslFactory`, `SaslChannelBuilder` and `ChannelBuilders`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Who gets `/status` and `/metrics`, from a broker and from a node that is only a controller."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

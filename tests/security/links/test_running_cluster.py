@@ -1,7 +1,5 @@
 """Real clusters follow the steps of docs/security.md. The one under load loses no acknowledged record."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """A marker in every secret key appears nowhere."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from pathlib import Path

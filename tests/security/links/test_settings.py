@@ -1,7 +1,5 @@
 """Kafka's files get links as secure as they ask for, or one line. Providers fill values from elsewhere."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

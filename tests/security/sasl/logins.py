@@ -1,7 +1,5 @@
 """A node with a SASL listener in the test's own event loop, and a client that sends exact bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Delegation tokens on a running node, and the controller's limits."""
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64encode
 from math import inf

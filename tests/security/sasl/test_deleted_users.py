@@ -1,7 +1,5 @@
 """A broker that lags sees a user's deletion together with later changes, or not yet."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

@@ -1,7 +1,5 @@
 """`kraft-node format`, and the users that a cluster begins with."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Logins on a running node, over a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

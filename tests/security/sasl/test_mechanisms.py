@@ -1,7 +1,5 @@
 """The pure mechanisms, and the parsers of their messages."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import b64decode, b64encode

@@ -1,7 +1,5 @@
 """OAuth tokens, the provider's keys, and the checks for HTTP logins."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

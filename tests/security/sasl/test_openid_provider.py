@@ -1,7 +1,5 @@
 """OAUTHBEARER with a real OpenID provider, and clients that fetch their tokens from it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from functools import partial

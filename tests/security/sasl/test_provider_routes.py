@@ -1,7 +1,5 @@
 """The ways to an identity provider, for a node's keys and for a command's tokens. All are on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

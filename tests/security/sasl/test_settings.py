@@ -1,7 +1,5 @@
 """The settings of logins, and the JAAS parser."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Kafka's unsigned tokens for tests."""
 
-from __future__ import annotations
-
 import json
 from base64 import urlsafe_b64encode
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Certificates, a node with TLS in the test's own event loop, and clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

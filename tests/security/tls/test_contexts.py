@@ -1,7 +1,5 @@
 """A listener's stores in each format, its versions and suites, and the reloading of its files."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """A running node with TLS listeners: who gets in, under which name, and what the log says of the others."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

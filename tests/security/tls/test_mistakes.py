@@ -1,7 +1,5 @@
 """Common mistakes with certificates get one line, as early as possible."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime
 from pathlib import Path

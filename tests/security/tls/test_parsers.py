@@ -1,7 +1,5 @@
 """Distinguished names, mapping rules and JKS: Java's recorded answers, and seeded properties."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

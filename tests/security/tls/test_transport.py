@@ -1,7 +1,5 @@
 """Requests, responses, flow control and limits under TLS, over real sockets, on both event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Runs the oracle's seeds, and exits with status 1 if a takeover differs from Kafka's own restart."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

@@ -1,7 +1,5 @@
 """Produces and consumes with librdkafka, which knows nothing of this project. All functions block."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A seeded sequence of what users do to a Kafka cluster. Kafka's own timing is not seeded."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import random

@@ -1,7 +1,5 @@
 """Sends single requests to Apache Kafka or to nodes, and retries them while the cluster settles."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clients that begin with Kafka, and go on with the nodes without a restart. All methods block."""
 
-from __future__ import annotations
-
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 

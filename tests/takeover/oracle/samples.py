@@ -5,8 +5,6 @@
 FOLDER is one that `python -m tests.takeover.oracle --keep FOLDER` has filled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Runs Apache Kafka, or nodes, on the directories of a case."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The cluster of each seed, and the settings that Kafka and the nodes share."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

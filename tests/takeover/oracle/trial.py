@@ -1,7 +1,5 @@
 """The steps of one seed. Kafka's half ends in a `Recording`, which later runs may reuse."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import random

@@ -1,7 +1,5 @@
 """All that clients can see of a cluster, as JSON by subject, and the differences between two such views."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """A client of the fixture's cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

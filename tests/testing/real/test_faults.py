@@ -1,7 +1,5 @@
 """Each fault of the test kit has its effect, and healing ends the effect."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """A reset removes everything that a test left, and the pool replaces a cluster that cannot be reset."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

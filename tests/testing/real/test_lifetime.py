@@ -1,7 +1,5 @@
 """`kraft.testing.Cluster` without the plugin: start, stop, and what is left afterwards."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """The pytest plugin, in pytest runs of made-up projects."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The marker's `secure=True`: its users, its faults, and the cleaning between tests."""
 
-from __future__ import annotations
-
 import pytest
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer

@@ -1,7 +1,5 @@
 """The simulation tells a correct exactly-once service from services with the classic mistakes."""
 
-from __future__ import annotations
-
 import pytest
 
 import kraft

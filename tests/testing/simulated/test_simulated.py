@@ -1,7 +1,5 @@
 """The decorator `simulated`: virtual time, seeds, services, reports and bad input."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

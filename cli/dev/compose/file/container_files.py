@@ -1,7 +1,5 @@
 """The files that a service's container would see, as far as its mounts and its scripts provide them."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Reads the base image, variables, files and command of a Dockerfile's last stage. Runs nothing."""
 
-from __future__ import annotations
-
 import copy
 import json
 import posixpath

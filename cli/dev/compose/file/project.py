@@ -1,7 +1,5 @@
 """Finds the services of Compose files, through `include`, `extends` and further files that override."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

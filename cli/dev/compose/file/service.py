@@ -1,7 +1,5 @@
 """The values of one service, merged from its definitions."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

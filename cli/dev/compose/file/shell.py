@@ -5,8 +5,6 @@ listed. A part of a word that only a run could tell, such as `$(date)` or `$1`, 
 variable that is assigned under a condition.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

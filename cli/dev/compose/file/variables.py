@@ -1,7 +1,5 @@
 """Compose's interpolation, and its files of variables: `.env` and `env_file`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fits the advice of operations to a page, which has no command line."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

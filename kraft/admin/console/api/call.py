@@ -1,7 +1,5 @@
 """One call of the API: its user, and the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Validates a route's arguments, and writes JSON whose integers survive JavaScript."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Final

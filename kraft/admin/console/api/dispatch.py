@@ -1,7 +1,5 @@
 """Takes a request through authentication, validation and authorization to its handler."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from typing import Final

@@ -1,7 +1,5 @@
 """Writes the OpenAPI 3.1 description of a route table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A row of the route table. The handler's annotations and docstring complete the row."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping

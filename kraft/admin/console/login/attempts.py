@@ -1,7 +1,5 @@
 """Slows down the guessing of passwords."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable

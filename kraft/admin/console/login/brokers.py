@@ -1,7 +1,5 @@
 """Logs in to the brokers with a user's credentials."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """The cookie of a session."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Mapping
 

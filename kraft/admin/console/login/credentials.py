@@ -1,7 +1,5 @@
 """A user's password or token, from the login form or from an Authorization header."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, urlsafe_b64decode
 from typing import Final

@@ -1,7 +1,5 @@
 """The sessions of logged-in users. Each has its own connections, samples and plans."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import secrets

@@ -1,7 +1,5 @@
 """The route table. A handler's docstring names the permissions that depend on the data."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.access.acls import AclOperation as Acl

@@ -1,7 +1,5 @@
 """Routes that list and explain ACLs, and preview their creation or deletion."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

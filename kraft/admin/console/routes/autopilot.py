@@ -1,7 +1,5 @@
 """Routes for the autopilot."""
 
-from __future__ import annotations
-
 from kafkawire.private.autopilot import AutopilotStatus, PauseChoice
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import ProtectedName, RouteArguments

@@ -1,7 +1,5 @@
 """Routes that show the backup, and create a restore point. No route takes a URL."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kafkawire.private.backups import CREATE_BACKUP, BackupStatus, CreateBackup, CreatedBackup

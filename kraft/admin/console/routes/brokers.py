@@ -1,7 +1,5 @@
 """The route that shows one broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Routes for the whole cluster: its picture, the doctor's findings, and configs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

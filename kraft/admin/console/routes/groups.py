@@ -1,7 +1,5 @@
 """Routes that show groups with their lag, and preview a reset or a deletion."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """The route that shows Iceberg tables."""
 
-from __future__ import annotations
-
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.operations.iceberg.tables import IcebergTables, visible_tables
 

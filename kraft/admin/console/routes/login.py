@@ -1,7 +1,5 @@
 """Routes that begin and end a session."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kraft.admin.console.api.call import ApiCall

@@ -1,7 +1,5 @@
 """The route that serves Prometheus metrics of any Kafka cluster, from the shared samples."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from typing import Final

@@ -1,7 +1,5 @@
 """Routes that show, pause and resume mirrors. No route takes a source, so no caller chooses an address."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kafkawire.private.autopilot import PauseChoice

@@ -1,7 +1,5 @@
 """Routes that show the reassignments in progress, and preview their cancellation."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.call import ApiCall, PlanPreview
 from kraft.admin.console.api.route import ResourceName, RouteArguments

@@ -1,7 +1,5 @@
 """Routes that show queues, and preview the replay of dead letters and the cancellation of scheduled tasks."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

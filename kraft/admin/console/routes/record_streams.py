@@ -1,7 +1,5 @@
 """Writes a running search as JSON lines with progress, or as CSV."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

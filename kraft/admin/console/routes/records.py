@@ -1,7 +1,5 @@
 """Routes that find, export, produce and replay records."""
 
-from __future__ import annotations
-
 from functools import partial
 from hashlib import sha256
 from typing import Annotated, Final, Literal

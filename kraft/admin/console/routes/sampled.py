@@ -1,7 +1,5 @@
 """Parts of the routes that answer from the shared samples."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Reversible
 from itertools import islice
 from typing import Annotated, Final

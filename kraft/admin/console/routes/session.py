@@ -1,7 +1,5 @@
 """Routes about the console itself: its mode, and the application of previewed plans."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ The cluster's own registry checks each user's rights. With a URL, all users shar
 registry. A user who may not describe all topics then sees only the subjects of the visible topics.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Annotated, Literal

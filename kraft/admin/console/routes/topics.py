@@ -1,7 +1,5 @@
 """Routes that show and create topics, and preview their change, truncation or deletion."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """Routes that show transactions, and preview an abort."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Routes for the users that log in with SCRAM."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """ACLs in Kafka's words, and the selection that creates or finds them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

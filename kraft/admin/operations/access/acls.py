@@ -1,7 +1,5 @@
 """Lists, creates and deletes ACLs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

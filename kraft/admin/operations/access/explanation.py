@@ -1,7 +1,5 @@
 """Explains which rule allows or denies an action, with the authorizer's own code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final

@@ -1,7 +1,5 @@
 """Recognizes a change of ACLs after which the caller cannot change ACLs again."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

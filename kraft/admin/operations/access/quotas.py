@@ -1,7 +1,5 @@
 """Lists and changes client quotas (KIP-546)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Final

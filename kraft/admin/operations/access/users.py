@@ -1,7 +1,5 @@
 """Lists, sets and deletes SCRAM credentials (KIP-554). A password is salted before it is sent."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import Sequence

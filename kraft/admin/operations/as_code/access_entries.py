@@ -1,7 +1,5 @@
 """Reads the users, ACLs and quotas of a file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

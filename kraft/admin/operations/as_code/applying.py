@@ -1,7 +1,5 @@
 """Carries out a plan. Deletions come last, and among them the ACLs, whose loss may lock the caller out."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Compares the resources that files want with those that a cluster has. Nothing here asks the cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Reads the shapes that several sections of a file share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Turns a cluster's resources into the document that `files` reads."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads the files that describe a cluster. Each mistake is an OperationError that names its line."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 A resource has the source's address, and the settings that differ from their defaults. Lists are JSON.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

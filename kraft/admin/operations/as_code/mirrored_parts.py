@@ -1,7 +1,5 @@
 """Keeps a plan away from the things that a mirror copies, since the mirror would undo each change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kafkawire.private.mirrors import MirrorListing

@@ -1,7 +1,5 @@
 """Plans the changes that make a cluster match its files, and lets the cluster validate the plan."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

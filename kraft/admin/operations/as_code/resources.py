@@ -1,7 +1,5 @@
 """The resources of a cluster, as a file wants them or as the cluster has them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Checks a planned version by kraft-node's rules, while the registry lacks the state for its own check."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 

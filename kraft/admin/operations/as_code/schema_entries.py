@@ -1,7 +1,5 @@
 """Converts between the resource of a registry's subject and its entry in a file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ A version counts as present if its subject has the schema under any number. Numb
 so a `version` in a file is only a label for the files' references.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from graphlib import CycleError, TopologicalSorter

@@ -1,7 +1,5 @@
 """Reads the subjects of a registry as resources. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kraft.admin.operations.as_code.resources import Kind, ListedVersion, Resource, Scope

@@ -1,7 +1,5 @@
 """Reads the resources that a cluster has."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

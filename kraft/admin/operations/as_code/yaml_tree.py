@@ -1,7 +1,5 @@
 """Reads YAML into nodes that know their line. Scalars stay text, so `no` and `010` keep their meaning."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final

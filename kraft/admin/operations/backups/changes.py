@@ -1,7 +1,5 @@
 """Creates restore points, and restores topics. Both may take hours, so only trouble ends the wait."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final

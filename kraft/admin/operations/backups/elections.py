@@ -1,7 +1,5 @@
 """Says what an unclean election would do to the records in the bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

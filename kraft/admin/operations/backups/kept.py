@@ -1,7 +1,5 @@
 """Keeps restore points by name, finds them, and releases them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

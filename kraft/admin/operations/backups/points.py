@@ -1,7 +1,5 @@
 """Reads and verifies restore points: through a broker, or through any other `PointReader`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Lets the leaders upload damaged records again, and learns which records they no longer have."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final

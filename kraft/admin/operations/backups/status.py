@@ -1,7 +1,5 @@
 """Sends the calls about backups, and reads the state of the backup."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

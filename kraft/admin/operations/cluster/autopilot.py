@@ -1,7 +1,5 @@
 """Shows and steers the autopilot, and drains brokers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes one broker, and unregisters a broker that is gone for good."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """Reads the certificates that brokers present to this client."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 

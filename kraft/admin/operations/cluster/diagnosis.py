@@ -1,7 +1,5 @@
 """Derives from a survey which nodes are down, and which operations fail as a result."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from enum import StrEnum

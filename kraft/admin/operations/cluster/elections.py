@@ -1,7 +1,5 @@
 """Elects preferred leaders, or unclean leaders for partitions without a leader (KIP-460)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

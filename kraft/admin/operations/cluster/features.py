@@ -1,7 +1,5 @@
 """Reads and changes the cluster's feature levels (KIP-584)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Rotates the token with which nodes join a cluster."""
 
-from __future__ import annotations
-
 from kafkawire.private.call import Nothing
 from kafkawire.private.joining import ROTATE_JOIN_TOKEN, Rotation
 from kraft.admin.operations.private_calls import ask_private

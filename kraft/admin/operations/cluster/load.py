@@ -1,7 +1,5 @@
 """Reads how busy the brokers are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kafkawire.private.load import DESCRIBE_LOAD, BrokerLoad

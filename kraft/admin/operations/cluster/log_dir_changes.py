@@ -1,7 +1,5 @@
 """Moves replicas between the log directories of one broker (KIP-113), and cordons directories (KIP-1066)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
 from typing import Final

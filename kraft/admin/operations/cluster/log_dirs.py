@@ -1,7 +1,5 @@
 """Describes the brokers' log directories."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds the brokers that share a machine. Such brokers cannot hold replicas of the same partition."""
 
-from __future__ import annotations
-
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kraft.admin.operations.requests import api_version, ask_any

@@ -1,7 +1,5 @@
 """Summarizes a cluster: its nodes, its quorum, and the partitions whose replicas lag."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Literal

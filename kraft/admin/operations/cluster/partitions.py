@@ -1,7 +1,5 @@
 """Looks up partitions of several topics, and waits until the brokers show a change of partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final
 

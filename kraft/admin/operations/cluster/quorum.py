@@ -1,7 +1,5 @@
 """Describes the controllers' quorum."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

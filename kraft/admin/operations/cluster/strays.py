@@ -1,7 +1,5 @@
 """Lists and removes stray logs: logs on a broker's disk that the metadata do not assign to that broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final

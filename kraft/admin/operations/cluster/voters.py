@@ -1,7 +1,5 @@
 """Adds a voter to a dynamic quorum, or removes a voter (KIP-853)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

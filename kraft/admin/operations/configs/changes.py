@@ -1,7 +1,5 @@
 """Sets and removes dynamic configs, and waits until the brokers show the change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

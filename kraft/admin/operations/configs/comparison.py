@@ -1,7 +1,5 @@
 """Finds the keys that differ from their default, or between brokers or topics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

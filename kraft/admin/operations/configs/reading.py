@@ -1,7 +1,5 @@
 """Reads the configuration of the cluster, of brokers, topics, groups and client-metrics subscriptions."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Warns of config changes that make the brokers delete records."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping

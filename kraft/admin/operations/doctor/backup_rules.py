@@ -1,7 +1,5 @@
 """Rules on the backup. A cluster that never had a bucket gets a finding only for overdue erasures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Rules on clients, transactions and groups."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final

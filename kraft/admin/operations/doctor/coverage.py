@@ -1,7 +1,5 @@
 """Tracks which of the doctor's checks had all their evidence. Only those checks count as done."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from enum import Enum, auto
 from typing import Final

@@ -1,7 +1,5 @@
 """The rules on records that are unreadable, or were truncated."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Collects evidence from a cluster, and applies all rules. A failed request is a gap, not a failure."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

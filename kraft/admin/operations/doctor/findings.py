@@ -1,7 +1,5 @@
 """The input and the output of the doctor's rules."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal

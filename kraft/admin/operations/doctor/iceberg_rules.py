@@ -1,7 +1,5 @@
 """Rules on Iceberg tables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Rules on overloaded brokers, the cleaner's backlog, slow coordinators, and uncompiled kernels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

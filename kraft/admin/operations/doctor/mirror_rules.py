@@ -1,7 +1,5 @@
 """Rules on mirrors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

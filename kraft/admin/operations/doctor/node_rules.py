@@ -1,7 +1,5 @@
 """Rules on controllers, brokers, addresses, versions, disks and clocks."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from datetime import UTC

@@ -1,7 +1,5 @@
 """Rules on queues and their dead letters."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Rules on replicas, durability and balance."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from statistics import fmean

@@ -4,8 +4,6 @@ A coordinator writes each commit and each change of members to `__consumer_offse
 has a type (int16), and then the group's id (int16 length, UTF-8). The partition is read from its end.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing

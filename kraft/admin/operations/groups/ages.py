@@ -1,7 +1,5 @@
 """Adds the age of the oldest unread record to the lags of groups."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists and describes groups with their lag. The number of requests does not grow with the groups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

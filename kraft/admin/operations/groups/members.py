@@ -1,7 +1,5 @@
 """Reads the state and the members of groups, with the request of each type of group."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final

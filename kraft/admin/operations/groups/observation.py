@@ -1,7 +1,5 @@
 """Completes one listing of groups with the ages of unread records, and with the stuck partitions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final

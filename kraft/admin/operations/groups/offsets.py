@@ -1,7 +1,5 @@
 """Reads, writes and deletes the offsets of groups. A share group's offsets are its start offsets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """A group's progress in its partitions, and the arithmetic of lag. None stands for an unknown number."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

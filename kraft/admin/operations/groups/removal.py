@@ -1,7 +1,5 @@
 """Deletes groups and their offsets, and removes members."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

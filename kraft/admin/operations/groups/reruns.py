@@ -4,8 +4,6 @@ A finished task stays in its topic, and only the group's state says that the tas
 markers have offsets too, so each count is an upper bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from kraft.admin.operations.groups.members import SHARE

@@ -1,7 +1,5 @@
 """Resets the offsets of a group: previews a plan, then applies exactly that plan."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 

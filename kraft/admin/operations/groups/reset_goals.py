@@ -1,7 +1,5 @@
 """The goals of an offset reset, and the offset that a goal gives in one partition."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -5,8 +5,6 @@ commits in none of its partitions. A slow consumer works through one partition a
 behind. Kafka's protocol does not tell when an offset last moved, so the offsets must be watched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ A request names a partition only once, so the offsets of one partition take turn
 batches. A partition whose next batch was too large is therefore asked again for more bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence

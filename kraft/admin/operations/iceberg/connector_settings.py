@@ -3,8 +3,6 @@
 The stored settings include passwords, so no value leaves this module.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress

@@ -1,7 +1,5 @@
 """Counts the rows that a change would remove from Iceberg tables. A table may be their only copy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Runs one query over topics, in this process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Lists, flushes and drops Iceberg tables."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

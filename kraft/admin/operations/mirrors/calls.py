@@ -1,7 +1,5 @@
 """Sends the calls of `kafkawire.private.mirrors`. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Creates, changes and deletes mirrors. Each function raises OperationError."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import (

@@ -1,7 +1,5 @@
 """Compares a mirror's topics with their sources, by the checksums of the batches, and the positions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 

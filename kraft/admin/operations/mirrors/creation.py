@@ -1,7 +1,5 @@
 """Previews and creates a mirror. Each function raises OperationError."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 import msgspec

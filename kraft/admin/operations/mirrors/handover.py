@@ -3,8 +3,6 @@
 `old` is the site that becomes the standby, and `new` is the active site. Functions raise OperationError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 

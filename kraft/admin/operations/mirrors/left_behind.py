@@ -1,7 +1,5 @@
 """Lists the things of a source that a mirror does not copy."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 

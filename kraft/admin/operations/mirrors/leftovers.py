@@ -9,8 +9,6 @@
 | a group                                   | names it. The old site's mirror then deletes its offsets    |
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Finds the obstacles to a promotion in a mirror's status, and the cost of a forced promotion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The problems of mirrors, each with its remedy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

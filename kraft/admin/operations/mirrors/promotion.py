@@ -1,7 +1,5 @@
 """Promotes mirrored topics: waits until nothing is missing, and opens the topics for producers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final

@@ -10,8 +10,6 @@
 The metadata of both clusters hold all progress, so a new `Reversal` continues an interrupted reversal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final, NamedTuple

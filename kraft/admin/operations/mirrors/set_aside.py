@@ -3,8 +3,6 @@
 A record keeps its partition, timestamp, key, value and headers. Records of aborted transactions are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns a client's settings into a mirror's source, which names no file and no program."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@
 partition that is not promoted. Each function raises OperationError; its kind is UNSUPPORTED for Apache Kafka.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Truncates the partitions that cannot follow their source. Each function raises OperationError."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Creates queues, changes their settings, and discards their tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

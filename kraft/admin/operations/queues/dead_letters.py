@@ -1,7 +1,5 @@
 """Reads the dead letters of a queue, and moves them back into the queue's topics."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import aclosing

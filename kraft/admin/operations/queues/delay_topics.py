@@ -3,8 +3,6 @@
 `kraft.sdk.flows.relay` describes a delay topic: each record has a unique key, and a tombstone ends its wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 A topic of a share group is what Celery and Django call a queue. None stands for an unknown number.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from math import inf

@@ -1,7 +1,5 @@
 """The figures of a queue, and their arithmetic. None stands for an unknown number."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

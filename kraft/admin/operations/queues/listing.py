@@ -1,7 +1,5 @@
 """Lists and describes queues: adds settings and dead letters to share groups. All views read from here."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists and cancels scheduled tasks, which are the waiting records of delay topics."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf

@@ -1,7 +1,5 @@
 """The keys that configure a queue, and the brokers' rules for dead letter topics."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, NamedTuple
 

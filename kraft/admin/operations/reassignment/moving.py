@@ -1,7 +1,5 @@
 """Starts, follows and cancels reassignments. The cluster carries out a started move without the client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

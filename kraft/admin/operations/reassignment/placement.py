@@ -8,8 +8,6 @@
 No step puts two replicas of a partition on one machine.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Reads and writes the JSON format of Kafka's `kafka-reassign-partitions`."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

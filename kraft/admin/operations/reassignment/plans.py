@@ -1,7 +1,5 @@
 """Previews a reassignment, from a goal or from the wanted replicas."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Lists the reassignments in progress (KIP-455)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import msgspec

@@ -4,8 +4,6 @@ A topic lists its throttled replicas as `partition:broker`, and a broker has a r
 operator's lasting choice, and is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

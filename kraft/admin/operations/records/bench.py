@@ -5,8 +5,6 @@
 3. Send single records, each after the previous record has reached a consumer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

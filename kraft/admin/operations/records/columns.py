@@ -1,7 +1,5 @@
 """Turns the cells of a table into JSON values. Only a schema's type makes a cell anything but text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Flag, auto

@@ -1,7 +1,5 @@
 """Records as CSV for spreadsheets. No cell is a formula. Null is an empty cell, and an empty text is `""`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import UTC

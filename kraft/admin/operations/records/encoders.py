@@ -1,7 +1,5 @@
 """Encodes the keys and values that a person writes as text or JSON. The inverse of `decoding`."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Awaitable, Callable

@@ -7,8 +7,6 @@ A form that needs a schema cannot be derived again, so a checksum ties that form
 The lines of `kcat -J` and of `rpk topic consume` are read too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import zlib

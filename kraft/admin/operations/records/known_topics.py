@@ -1,7 +1,5 @@
 """Looks up the topic that the SDK's fetcher or producer is about to use."""
 
-from __future__ import annotations
-
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import require_topic
 from kraft.client.cluster import CachedTopic

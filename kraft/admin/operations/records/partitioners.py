@@ -1,7 +1,5 @@
 """Reads the name of a partitioner."""
 
-from __future__ import annotations
-
 from kraft.admin.operations.errors import invalid
 from kraft.client.producing.partitioners import Partitioner
 

@@ -1,7 +1,5 @@
 """Writes records to a topic, and keeps count of the stored records through failures and interruptions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

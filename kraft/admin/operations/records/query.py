@@ -1,7 +1,5 @@
 """The description of a search: a range of a topic, a filter, and the formats of keys and values."""
 
-from __future__ import annotations
-
 import re
 import time
 from enum import StrEnum

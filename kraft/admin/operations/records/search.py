@@ -1,7 +1,5 @@
 """Finds and decodes the records of a topic. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final

@@ -1,7 +1,5 @@
 """Names the doubts about records that a broker accepts, but that may not have the effect that is meant."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing, suppress
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """Registers schemas, changes settings, and deletes subjects. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Previews and makes the import of another registry. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from http import HTTPStatus
 from typing import Final

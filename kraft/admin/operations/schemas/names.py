@@ -1,7 +1,5 @@
 """The names of subjects and contexts. A scope is a subject or a context."""
 
-from __future__ import annotations
-
 import re
 
 from kraft.admin.operations.errors import invalid

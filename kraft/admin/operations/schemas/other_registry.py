@@ -1,7 +1,5 @@
 """Reads a whole registry, by its API or from its topic. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Reads and changes the config and the mode of a subject or a context. Failures are OperationError."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, get_args

@@ -1,7 +1,5 @@
 """Lists and describes the subjects of a schema registry. Every failure is an OperationError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads, indents and compares the texts of schemas."""
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Creates and grows many topics in few requests. Each function returns the refusals by topic."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final

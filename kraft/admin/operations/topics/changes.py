@@ -1,7 +1,5 @@
 """Creates topics, adds partitions, and changes a topic's configs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds the damaged records that no replica has, and gives up only those."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress

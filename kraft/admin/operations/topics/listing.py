@@ -1,7 +1,5 @@
 """Lists and describes topics, with offsets, sizes, rates and health. None stands for an unknown number."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Looks up topics in the metadata."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the topics that a mirror fills, for the operations whose subject is no mirror."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

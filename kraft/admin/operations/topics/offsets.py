@@ -1,7 +1,5 @@
 """Looks up the offsets of many partitions, with one request for each leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Deletes topics, and the oldest records of partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from uuid import UUID
 

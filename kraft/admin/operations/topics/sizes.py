@@ -1,7 +1,5 @@
 """Reads the sizes of topics on the disks and in the bucket, and the configs that qualify the sizes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Aborts an ongoing transaction through its coordinator, or a hanging transaction in its partition."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.apis import ApiKey

@@ -5,8 +5,6 @@
 3. The leaders are asked again, because a healthy transaction may have ended between steps 1 and 2.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final

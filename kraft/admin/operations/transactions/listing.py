@@ -1,7 +1,5 @@
 """Lists and describes the transactions that coordinators know."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final
 

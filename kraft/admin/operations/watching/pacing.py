@@ -1,7 +1,5 @@
 """Spaces repeated work so that it takes a fixed share of a core."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SHORTEST_PAUSE: Final = 1.0

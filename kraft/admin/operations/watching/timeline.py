@@ -1,7 +1,5 @@
 """Derives elections and changes of nodes from successive surveys."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal

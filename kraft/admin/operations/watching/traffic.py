@@ -1,7 +1,5 @@
 """Turns successive measurements into rates and bounded time series. Time is passed in."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Final

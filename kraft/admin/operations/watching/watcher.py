@@ -7,8 +7,6 @@ Three kinds of rounds have their own pace. On a small cluster, each comes every 
 3. A measurement reads offsets, sizes and groups. A silent broker delays measurements, but not probes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ Each heartbeat has the member's whole state, and each response has the whole tar
 response therefore needs no special care.
 """
 
-from __future__ import annotations
-
 import base64
 import uuid
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Keeps a member's session alive while a handler blocks the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable

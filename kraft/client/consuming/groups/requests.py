@@ -1,7 +1,5 @@
 """Requests of a group member that need no state beyond their arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from uuid import UUID
 

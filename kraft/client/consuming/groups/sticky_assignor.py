@@ -7,8 +7,6 @@
    generation assigns the partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.consumer_protocol import Subscription

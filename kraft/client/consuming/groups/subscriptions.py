@@ -1,7 +1,5 @@
 """Reads the members' subscriptions, which a classic group's leader gets in its JoinGroup response."""
 
-from __future__ import annotations
-
 from kafkawire.consumer_protocol import MalformedProtocolError, Subscription, read_subscription
 from kafkawire.protocol.groups.join_group import JoinGroupResponse
 from kraft.client.consuming.assignor import Subscriber

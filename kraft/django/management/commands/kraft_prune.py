@@ -1,7 +1,5 @@
 """`manage.py kraft_prune`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`manage.py kraft_worker`."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import sys

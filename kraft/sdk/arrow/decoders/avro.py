@@ -1,7 +1,5 @@
 """Avro: fastavro is the reference, and pyruhvro is the fast decoder if it is installed."""
 
-from __future__ import annotations
-
 import json
 import os
 from decimal import Context, Decimal

@@ -1,7 +1,5 @@
 """Decodes an array of values, and isolates the bad values."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple

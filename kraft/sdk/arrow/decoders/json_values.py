@@ -3,8 +3,6 @@
 The values give the types, and a schema only adds to them. Values whose types conflict form separate groups.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Carries the values that a conversion refuses, so that each of them costs only its own cell."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ ptars has its own ideas of enums, well-known types and damaged bytes. So Google'
 each message again, and ptars reads these bytes with a descriptor of bare numbers, texts and messages.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from importlib.util import find_spec

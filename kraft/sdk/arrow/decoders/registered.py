@@ -1,7 +1,5 @@
 """Makes the decoder of a registry's schema. Each format imports its library on first use."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping

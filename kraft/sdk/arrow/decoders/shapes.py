@@ -1,7 +1,5 @@
 """The way from a schema's values to Arrow, which the reference decoder and the fast decoder share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Converts the numbers and texts that a schema declares to be dates, times or intervals."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

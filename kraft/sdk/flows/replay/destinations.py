@@ -1,7 +1,5 @@
 """The checks of the topics that a replay writes to, and the choice of the groups that get its records."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the dead letters of one failed record, which has a dead letter for each group in which it failed."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final, NamedTuple
 

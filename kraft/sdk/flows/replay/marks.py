@@ -4,8 +4,6 @@ All dead letters before a partition's committed offset were replayed. A replay m
 letters beyond that offset, which the commit's metadata then lists. Resetting the group forgets both.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from bisect import bisect_right

@@ -4,8 +4,6 @@ Whoever may write a dead letter topic chooses the headers of its dead letters. W
 must therefore not lead a replay, which has the operator's rights, into a topic.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from contextlib import closing

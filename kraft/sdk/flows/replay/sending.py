@@ -11,8 +11,6 @@ their marks are in the same transaction, and the record is addressed to their gr
 replay's position need room in the commit. Without that room, each dead letter returns for its own group.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reads the task of a dead letter that has only headers, as Kafka's queues write them by default."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`Topic.replay`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import AsyncExitStack, aclosing

@@ -3,8 +3,6 @@
 Descriptions hold no password, salt or key. The audit log shortens and escapes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The ways in which a request declares its permission."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 

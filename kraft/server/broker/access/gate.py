@@ -1,7 +1,5 @@
 """Puts each request's declared checks in front of its handler."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The actions that one connection was allowed, so that frequent requests need no new decision."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final
 

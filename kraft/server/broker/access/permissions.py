@@ -4,8 +4,6 @@ The dispatcher does not start while a request lacks its row. A handler never see
 unless its row says `InHandler`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The responses to requests that are refused as a whole. Each has its error where Kafka puts it."""
 
-from __future__ import annotations
-
 from itertools import chain, repeat
 from operator import attrgetter
 from typing import Any

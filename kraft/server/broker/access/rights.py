@@ -1,7 +1,5 @@
 """Answers whether the client of a request may do something."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kafkawire.access.acls import AclOperation, ResourceType

@@ -1,7 +1,5 @@
 """One request on its way through the checks to its handler."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable
 from typing import Any, Final, NamedTuple
 from uuid import UUID

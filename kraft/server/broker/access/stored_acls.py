@@ -1,7 +1,5 @@
 """Warns when a broker's settings and the cluster's ACLs do not fit together."""
 
-from __future__ import annotations
-
 from kraft.process.events import Events
 from kraft.server.security.access_control import AccessControl
 from metadata.delta import MetadataDelta

@@ -1,7 +1,5 @@
 """The bucket, as the parts of a broker use it. Each coroutine but `run` raises BucketError."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The broker's part for the bucket, which loads the rest when the cluster first needs it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID

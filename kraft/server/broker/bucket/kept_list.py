@@ -1,7 +1,5 @@
 """Knows the kept points, and reports those that need a person: dropped records, forks and damage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 

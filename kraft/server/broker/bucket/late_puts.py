@@ -9,8 +9,6 @@ short retention, expiry would at once delete the objects of the first attempt. S
 an earlier coordinator are unknown, and its signs of life ask for that time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kafkawire.aliases import Buffer

@@ -1,7 +1,5 @@
 """Gathers the brokers' problems with the bucket. A broker without a bucket answers too, and loads nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Assembles the parts that work with the bucket."""
 
-from __future__ import annotations
-
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.admin.inspector import Inspector

@@ -12,8 +12,6 @@ that would be most of an idle broker's work, so there:
 - A fenced broker is rarely dialled. The fencing drops its link, which ends the calls to a paused process.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial

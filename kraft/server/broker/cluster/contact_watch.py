@@ -6,8 +6,6 @@ the broker logs one line and fails `/health`. Without replicated partitions nobo
 broker goes on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 from typing import Final

@@ -1,7 +1,5 @@
 """Sends a broker's commands to the active controller, and retries across controller failovers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ The active controller's list replaces the links. Another controller may be behin
 links. The last list is stored, because the controllers of the configuration may be gone at the next start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping

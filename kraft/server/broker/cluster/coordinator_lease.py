@@ -6,8 +6,6 @@ lease counts from that moment, so a reply that was read after a pause renews not
 replies, the answers of the other brokers renew the lease (see `isolation`).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from math import inf

@@ -1,7 +1,5 @@
 """Runs a broker's heartbeats, and sends one at once when the controller waits for news."""
 
-from __future__ import annotations
-
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.cluster.lifecycle import BrokerLifecycle
 from kraft.server.broker.cluster.registration import unknown_leader_epoch

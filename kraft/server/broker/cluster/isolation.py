@@ -13,8 +13,6 @@ A coordinator stops earlier, when its lease ends (`coordinator_lease`). If it ke
 successor would expire the members and give their partitions to other members.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from math import inf

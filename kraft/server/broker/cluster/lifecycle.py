@@ -4,8 +4,6 @@ Each process registers as a new incarnation and gets a broker epoch. Heartbeats 
 session. The controller unfences the broker once it has caught up with the metadata.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

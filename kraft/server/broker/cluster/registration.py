@@ -1,7 +1,5 @@
 """Builds a broker's registration: its identity, its addresses, and the state of its log directories."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Tells the active controller the sizes of this broker's replicas, while the autopilot needs them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

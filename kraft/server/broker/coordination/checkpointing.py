@@ -1,7 +1,5 @@
 """Writes the checkpoints of a loaded shard; see `coordinator.checkpoints`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Runs one shard: appends one batch per pass of the event loop, and sends replies after its commit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -5,8 +5,6 @@ arrive, the leader of partition 0 requests a reassignment (KIP-455), and then ra
 Replicas are never removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable, Iterator

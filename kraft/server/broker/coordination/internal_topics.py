@@ -1,7 +1,5 @@
 """Creates internal topics on first use."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

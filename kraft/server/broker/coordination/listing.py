@@ -1,7 +1,5 @@
 """Collects results from all shards of one broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

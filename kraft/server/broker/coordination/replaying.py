@@ -1,7 +1,5 @@
 """Loads a shard from its partition's log, in small steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import Final
 

@@ -16,8 +16,6 @@ The owner keeps `run` running, and calls `reconcile` after each metadata change.
 `CoordinatorRuntime` in `coordinator-common`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable

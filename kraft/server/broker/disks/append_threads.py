@@ -4,8 +4,6 @@ A trip to a thread costs more than a small write. But a write that hangs on the 
 broker. So the event loop writes only for a broker with one log directory that has not been slow of late.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ The other program therefore gains little. The more a write matters, the deeper i
 records cannot use up the part that the metadata log needs in order to delete a topic.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading

@@ -3,8 +3,6 @@
 Such a directory has the name of a deleted log. So the next start removes it, and a short log never counts.
 """
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from kafkawire.aliases import PartitionName

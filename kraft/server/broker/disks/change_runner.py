@@ -6,8 +6,6 @@ but its own task and one thread. Only small appends share a thread, that of thei
 `DirectoryWriter`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ Producers to the logs that are due for compaction spend an allowance, which the 
 it is used up, they queue for the refills. Only a working cleaner makes anybody wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Final

@@ -6,8 +6,6 @@ before its first change, which outdates the checkpoint. Each summary counts only
 the same stamp.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final, NamedTuple
 

@@ -9,8 +9,6 @@ gives up its leaderships because a disk hangs. So it is written like a small app
 width, and are overwritten in the page cache, by the directory's thread if that writes the appends.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial

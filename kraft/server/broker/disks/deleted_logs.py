@@ -1,7 +1,5 @@
 """Keeps deleted logs until their files may be removed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

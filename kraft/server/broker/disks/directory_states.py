@@ -4,8 +4,6 @@ A StorageError takes its whole log directory offline, until the process ends. Th
 directory is the last one or holds the metadata log, or if the cluster's level is too low.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from uuid import UUID

@@ -10,8 +10,6 @@ When a directory fails:
 Cordons come from the broker's configuration, and reach the controller in the same report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 from uuid import UUID

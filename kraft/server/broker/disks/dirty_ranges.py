@@ -1,7 +1,5 @@
 """Tracks the appended bytes of one log directory that may be only in the page cache."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final, NamedTuple

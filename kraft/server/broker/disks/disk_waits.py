@@ -5,8 +5,6 @@ bytes. A writer that exceeds its share waits until the disk has caught up. A wri
 connection, a follower's stream, or a mirror's fetcher.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Final

@@ -4,8 +4,6 @@ Records are appended to the page cache, which survives a crash of the process. `
 to disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial

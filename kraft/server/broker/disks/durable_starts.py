@@ -4,8 +4,6 @@ Any replica may lead after the power loss, so each live replica syncs its log an
 manifest is not enough, because the next roll replaces it without a sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,6 @@
 4. If the dirty pages still grow, heavy writers wait (`disk_waits`).
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kraft.server.broker.disks.dirty_ranges import DirtyRanges

@@ -5,8 +5,6 @@ directory has the broker's whole list, since a log may move to another directory
 a log is rewritten, and never which records go. If the file is lost, the deadlines begin again.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from typing import Final

@@ -5,8 +5,6 @@ but cannot stop a running job. If the topic were created again meanwhile, that j
 log.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A directory that was offline or unmounted may return with a stale log. The metad
 counts only in the directories to which the copy is tied (see `reported_logs`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple

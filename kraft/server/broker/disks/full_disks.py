@@ -1,7 +1,5 @@
 """Tells a broker's replicas, and the controller, which log directories are full."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -9,8 +9,6 @@ A stop at any point of a swap leaves a log with all acknowledged records, which 
 4. Both log directories are synced, and the replica acknowledges records again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import partial

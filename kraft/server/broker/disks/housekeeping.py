@@ -1,7 +1,5 @@
 """The work in the log directories after a start, and at a clean stop."""
 
-from __future__ import annotations
-
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.disks.durability import Durability
 from kraft.server.broker.disks.log_moves import LogMoves

@@ -9,8 +9,6 @@ The metadata record the furthest cleaning, so a replica knows of it before it ca
 instead announces its cleanings to the other brokers, for as long as it has the compacted segments.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

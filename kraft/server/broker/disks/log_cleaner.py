@@ -5,8 +5,6 @@ After a cleaning without progress, the log backs off for at least as long as the
 cleaned meanwhile. A running cleaning follows a new throttle, and starts again if its other settings change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

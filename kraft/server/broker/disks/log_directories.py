@@ -13,8 +13,6 @@ After a clean stop, logs open from the summaries of one checkpoint (`closed_logs
 Nothing changes before the first log is opened, so a rejected broker leaves its directories untouched.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

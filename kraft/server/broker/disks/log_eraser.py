@@ -3,8 +3,6 @@
 Each replica does this by itself, as a leader or a follower. `logstore.erasure` has the rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

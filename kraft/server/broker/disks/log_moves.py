@@ -8,8 +8,6 @@
 A future log never counts as a copy of its partition. After a restart its move begins again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

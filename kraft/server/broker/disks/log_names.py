@@ -1,7 +1,5 @@
 """Names the directories of logs that are not in use: deleted, stray and future logs."""
 
-from __future__ import annotations
-
 from typing import Final
 from uuid import UUID
 

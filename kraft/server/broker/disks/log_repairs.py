@@ -3,8 +3,6 @@
 `logstore.recovery.repair` judges each batch, and `replica_copies` is the other end of the calls.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -7,8 +7,6 @@ Segments of an earlier process are verified after the start, and all segments pe
 A log calls the scrubber when it has grown or is in doubt. The other logs cost nothing between two scrubs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import OrderedDict

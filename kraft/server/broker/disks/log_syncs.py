@@ -9,8 +9,6 @@ The kernel reports a failed write once. A write-back, or the sync within a queue
 from a sync of the same log. So a sync counts only after those have succeeded.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ A controller refuses such topics by the rules of its own disk. This guard covers
 another system, and a deleted `Orders` whose log is still there when `orders` is created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kraft.process.events import Events

@@ -5,8 +5,6 @@ checkpoint that is too high would vouch for the wrong records, so offsets are lo
 next append.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping

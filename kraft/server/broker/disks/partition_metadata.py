@@ -4,8 +4,6 @@ Kafka's `partition.metadata` has no checksum, so a flipped bit there looks like 
 empty file therefore has the id in its name. A log belongs to a topic if either copy says so.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

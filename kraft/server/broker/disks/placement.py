@@ -1,7 +1,5 @@
 """Chooses the log directory of a new log, and remembers the logs whose own directories are not synced yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kraft.server.broker.disks.directory_states import DirectoryStates

@@ -1,7 +1,5 @@
 """Logs the recovery of a broker's logs after an unclean stop, which delays the start."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kraft.process.events import Events

@@ -5,8 +5,6 @@ reserve, and counts as free. Volumes are measured in a thread, more often as the
 extra system call. A write that finds no space makes its directory full at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ Recovery removes the evidence of the damage, and the process may end before its 
 in the log's directory therefore marks the log until the broker is unfenced.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Final

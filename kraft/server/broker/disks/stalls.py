@@ -4,8 +4,6 @@ Other nodes cannot detect this, because no session expires (Huang et al., "Gray 
 is a single hanging operation. Many short operations, or computation, are not a stall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from math import inf
 

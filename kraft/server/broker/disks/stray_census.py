@@ -1,7 +1,5 @@
 """Finds the stray logs on disk, and their sizes. An operator may also remove a stray log by hand."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -9,8 +9,6 @@ The last two cases wait for as long as a replica may keep deleted records. So a 
 a stray log away before anybody has seen it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from functools import lru_cache, partial

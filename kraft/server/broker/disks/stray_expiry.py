@@ -7,8 +7,6 @@ line has a checksum, which earlier releases neither write nor read. If the file 
 corrupt, the ages begin at 0 again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -8,8 +8,6 @@ A stray log returns, with its checkpoints, only to a replica whose copy the meta
 replica goes on with another log, the stray log is renamed `….old-stray`, and never returns.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence

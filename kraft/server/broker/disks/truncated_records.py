@@ -4,8 +4,6 @@ The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment 
 file with a topic id, so no release takes it for a replica's log. An operator or an erasure ends the copy.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterator
 from itertools import count

@@ -1,7 +1,5 @@
 """Shows the stall detector all readers' loads, so that a disk whose reads hang loses its leaderships."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

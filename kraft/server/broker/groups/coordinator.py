@@ -1,7 +1,5 @@
 """The group coordinator of one broker: routes each group's requests to its shard."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from functools import partial

@@ -1,7 +1,5 @@
 """Logs the joins, leaves, expiries and rebalances of groups, at a bounded rate."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The group coordinator, wired to one broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Final

@@ -1,7 +1,5 @@
 """Handlers of clients' requests: a folder for each subject, a file for each request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

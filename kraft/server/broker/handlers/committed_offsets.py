@@ -1,7 +1,5 @@
 """Separates the offsets of OffsetCommit and TxnOffsetCommit requests by whether their partitions exist."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from coordinator.group.commands import NewOffset

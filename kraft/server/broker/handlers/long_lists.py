@@ -1,7 +1,5 @@
 """Processes the groups or ids of a request a few at a time, so that other clients are served meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence

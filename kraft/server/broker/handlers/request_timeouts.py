@@ -1,7 +1,5 @@
 """Bounds the timeouts that clients put into requests."""
 
-from __future__ import annotations
-
 MIN_TIMEOUT = 0.1
 MAX_TIMEOUT = 300.0
 

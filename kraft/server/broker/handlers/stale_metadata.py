@@ -5,8 +5,6 @@ topics with one replica are still given: no other broker can lead those. So is t
 which a client learns whom else to ask.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Requests that refer to topics by name or by id, depending on their version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """The broker's part for Iceberg tables, which loads the rest when the cluster first needs it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from kraft.server.broker.base import BrokerBase

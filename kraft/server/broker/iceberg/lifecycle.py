@@ -1,7 +1,5 @@
 """The backup coordinator begins the tables that topics want, and reports those in another bucket."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

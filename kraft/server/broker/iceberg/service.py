@@ -1,7 +1,5 @@
 """Answers questions about Iceberg tables on any broker, and connects a table's writer with the cluster."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final

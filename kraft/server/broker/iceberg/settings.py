@@ -1,7 +1,5 @@
 """Reads the keys that shape a topic's rows. They also count for `kraft sql` on a topic without a table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kafkawire.private.iceberg import TableSettings

@@ -1,7 +1,5 @@
 """The cluster's Iceberg tables as the metadata describe them, and the retention that waits for them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kafkawire.private.iceberg import TableSettings

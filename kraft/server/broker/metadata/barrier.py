@@ -4,8 +4,6 @@ Metadata reach each broker at a different time. A topic that is missing from an 
 new. Before an irreversible decision about a missing topic, the image must be up to date.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
 from kraft.server.broker.metadata.cache import MetadataCache

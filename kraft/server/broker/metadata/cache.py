@@ -1,7 +1,5 @@
 """The newest metadata that this broker acts on, for handlers to read and to wait for."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Follows the committed metadata log from any reachable controller, and maintains an image."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping

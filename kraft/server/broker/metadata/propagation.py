@@ -4,8 +4,6 @@ Brokers learn of a partition one after the other. A quick client would reach a l
 partition yet, get a retriable error, and back off for 100 ms or more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress

@@ -13,8 +13,6 @@ broker vanishes from the metadata, librdkafka's thread for that broker detaches 
 move. The partitions then stall until a timer fires, for up to a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Hides partitions from clients until their logs are open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ same entry here by hand. The end of a reversal also makes all entries of this cl
 The metadata get an entry's digest before its creation, and lose the digest after its deletion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Iterable, Sequence
 from hashlib import blake2b

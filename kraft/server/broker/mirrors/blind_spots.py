@@ -4,8 +4,6 @@ A broker leaves hidden names out of a listing without an error. So the mirror as
 settings, and for a made-up name that fits each pattern. Nothing is created by asking.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

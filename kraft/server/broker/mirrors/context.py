@@ -1,7 +1,5 @@
 """The parts of a broker that mirrors need."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any, Final
 

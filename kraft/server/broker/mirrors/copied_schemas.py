@@ -9,8 +9,6 @@ The same digests serve a reversal. An entry that a promoted mirror has copied, a
 lacks, was deleted here. The old source must not hand such an entry back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from hashlib import blake2b
 from typing import Final

@@ -3,8 +3,6 @@
 After any failure a copy loses its route. Only new metadata of the right cluster and topic give it another.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ An offset never lies outside the copy. `coordinator.group.mirrored_offsets` keep
 and `coordinator.group.moved_positions` compares them with the source's. `queue_sync` copies the queues.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Sequence
 from contextlib import suppress

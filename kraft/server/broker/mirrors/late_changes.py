@@ -1,7 +1,5 @@
 """Compares promoted topics with the source, which forgotten clients may still use. Changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

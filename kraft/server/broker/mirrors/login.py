@@ -1,7 +1,5 @@
 """Builds the TLS context and the SASL mechanism for a mirror's source."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from ssl import SSLContext
 

@@ -1,7 +1,5 @@
 """Runs one mirror's jobs on this broker, and gathers their progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

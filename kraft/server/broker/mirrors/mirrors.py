@@ -1,7 +1,5 @@
 """The broker's part that runs one `Mirror` for each mirror in the metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Copies the finished tasks of one queue. `coordinator.share_state.mirrored` has the rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

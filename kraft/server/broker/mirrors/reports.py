@@ -1,7 +1,5 @@
 """Stops partitions for a promotion, and reports them and the lasting problems to the controller."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds and reads the log of the source's registry. Everything raises SourceError."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

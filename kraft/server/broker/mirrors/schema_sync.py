@@ -5,8 +5,6 @@ changes the schema of an id or a version. The mirror deletes a version if it has
 source, or if `copied_schemas` shows that compaction has hidden the deletion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """The client of a mirror's source. It sends only requests that read."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress

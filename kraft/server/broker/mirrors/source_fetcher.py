@@ -1,7 +1,5 @@
 """Fetches the partitions that one broker of the source leads, in one fetch session (KIP-227)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Reads the positions of the source's groups and queues. Each function raises SourceError."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the records of a source's topic with one partition, such as the log of a schema registry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

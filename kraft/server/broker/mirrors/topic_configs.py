@@ -1,7 +1,5 @@
 """Chooses the configs of a mirrored topic: the source's effective values, also the inherited ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Compares the source's topics with this cluster's, and has the controller change the copies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final

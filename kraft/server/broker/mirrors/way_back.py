@@ -1,7 +1,5 @@
 """Reads the journal of `kraft copy` at the source, to learn which offsets there the way back has written."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Collection

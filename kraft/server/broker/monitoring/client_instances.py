@@ -3,8 +3,6 @@
 Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence

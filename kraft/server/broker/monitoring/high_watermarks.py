@@ -1,7 +1,5 @@
 """Finds the log starts and high watermarks of any broker's partitions, from which a coordinator tells lag."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Keeps a broker's recent load, so that a single call can tell a lasting overload from a burst."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque

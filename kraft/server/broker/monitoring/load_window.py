@@ -1,7 +1,5 @@
 """Derives an event loop's recent load from samples of the scheduler's totals. This module is pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple

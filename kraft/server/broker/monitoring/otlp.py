@@ -4,8 +4,6 @@ Kafka's clients send no other types. The protobuf library is an optional extra h
 steps. Field numbers are those of `opentelemetry/proto/metrics/v1/metrics.proto`.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Matches clients against the `client-metrics` config resources (KIP-714)."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Mapping
 from typing import Final, cast

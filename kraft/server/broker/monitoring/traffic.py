@@ -1,7 +1,5 @@
 """Counts the records and bytes that clients produce and fetch, by topic (Kafka's `BrokerTopicStats`)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from operator import add

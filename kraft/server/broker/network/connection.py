@@ -3,8 +3,6 @@
 `flow_control` decides when to read and when to start a request. `session` holds the facts about the client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

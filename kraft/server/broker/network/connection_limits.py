@@ -1,7 +1,5 @@
 """Limits on the requests and the idle time of a client connection."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kraft.server.broker.configuration import BrokerConfiguration

@@ -1,7 +1,5 @@
 """Limits on the number of client connections and on their creation rate (KIP-402, KIP-612)."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping

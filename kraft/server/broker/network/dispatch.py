@@ -1,7 +1,5 @@
 """Routes each request frame to its handler in `handlers`, and encodes the response."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from functools import partial

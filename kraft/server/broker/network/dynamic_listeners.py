@@ -4,8 +4,6 @@ As in Kafka with KRaft, the broker's registration stays as it is. An added liste
 an advertised listener cannot be removed. An added listener is PLAINTEXT or SSL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -35,8 +35,6 @@ A hold or THROTTLED alone leaves the socket open, so that the broker notices a c
 socket is not read, TCP slows the client down.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 

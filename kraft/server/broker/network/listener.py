@@ -5,8 +5,6 @@ As in Kafka, connections beyond `max.connections` wait in the kernel's backlog. 
 descriptors, which logs need.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -10,8 +10,6 @@ Anything else leads to ENDED. After SaslHandshake version 0, the mechanism's mes
 Each frame holds the connection until its response, so requests behind a login wait for the verdict.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from enum import Enum, auto

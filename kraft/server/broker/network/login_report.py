@@ -1,7 +1,5 @@
 """Counts logins for the metrics, and writes them to the audit log, which limits the rate of its lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """The logins of one broker: begins one for each connection of a SASL listener, and ends revoked ones."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

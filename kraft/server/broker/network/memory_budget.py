@@ -9,8 +9,6 @@ that would release this memory could not start. Each account therefore has a gua
 taken even while it is unused. The rest goes to the accounts that ask first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -9,8 +9,6 @@ Old records may leave the page cache, or the cache of remote reads, between thei
 connection then waits for a load. Old records also get smaller turns, so that a backlog gives way to the tail.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

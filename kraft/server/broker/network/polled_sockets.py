@@ -6,8 +6,6 @@ client sockets itself. The others are *parked* in a second selector, which the l
 Parked sockets that become readable return a few at a time, and displace those that were polled longest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import selectors

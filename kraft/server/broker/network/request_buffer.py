@@ -5,8 +5,6 @@ connection has such room while memory is plentiful. A connection that is new, th
 its buffer grows in steps as a request arrives, and shrinks to the first buffer after that request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol, cast
 

@@ -16,8 +16,6 @@ Half-arrived requests could take all memory, and wait for each other. So the las
 that reserve their whole size, and one half-arrived request at a time may exceed the limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterator

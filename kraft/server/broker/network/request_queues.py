@@ -1,7 +1,5 @@
 """Chooses the queue in which a connection waits for its turn, by the kind of its next request."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.apis import ApiKey

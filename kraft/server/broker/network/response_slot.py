@@ -1,7 +1,5 @@
 """Responses that are sent after their handler has returned."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol

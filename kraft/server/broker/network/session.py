@@ -1,7 +1,5 @@
 """The facts that a broker knows about the client of one connection."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.access.acls import ANONYMOUS

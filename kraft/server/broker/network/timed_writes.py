@@ -1,7 +1,5 @@
 """Times the writes of single responses, for the metrics. Other responses never pass here."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial

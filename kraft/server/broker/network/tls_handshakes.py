@@ -4,8 +4,6 @@ One thread does all computations of handshakes, so the event loop goes on servin
 connection gets its `ClientConnection` only after its handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

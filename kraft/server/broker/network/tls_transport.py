@@ -5,8 +5,6 @@ buffer has room, so the limits on request memory hold under TLS. OpenSSL gets th
 the socket: it handles TLS's own messages without returning, and a client could send those without end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -7,8 +7,6 @@ hardly read are disconnected, the largest backlog first.
 Every response counts, whatever its API and size, once a full socket or an earlier response holds it back.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, Protocol
 

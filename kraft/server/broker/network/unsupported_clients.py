@@ -3,8 +3,6 @@
 Such clients often fail without a word: an old consumer reads records, and never commits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -12,8 +12,6 @@ Short requests that change something never wait here. Heartbeats and commits mus
 a JoinGroup request may be the one for which the admitted requests are waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from typing import Final

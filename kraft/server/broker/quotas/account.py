@@ -1,7 +1,5 @@
 """What a broker remembers about the quotas of one connection."""
 
-from __future__ import annotations
-
 import msgspec
 
 from metadata.quotas.rules import Limit, QuotaKind, StoredQuotas, client_limits

@@ -13,8 +13,6 @@ The handlers are wrapped when the first quota is stored. A broker without quotas
 over the links between nodes, and never pass here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Iterable, Sequence

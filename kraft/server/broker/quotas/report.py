@@ -1,7 +1,5 @@
 """Logs and counts throttling. The lines and the labels are bounded, whatever clients send."""
 
-from __future__ import annotations
-
 import math
 from itertools import islice
 from typing import Final

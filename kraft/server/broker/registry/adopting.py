@@ -1,7 +1,5 @@
 """Takes over the versions and settings of another registry."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.decision import LogRecord

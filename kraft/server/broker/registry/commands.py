@@ -1,7 +1,5 @@
 """The commands that a broker takes to the registry's coordinator, and their replies."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from coordinator.schemas.values import SchemaId, Source, StoredSchema

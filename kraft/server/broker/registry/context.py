@@ -1,7 +1,5 @@
 """The collaborators of the registry."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The work that needs a parser. Jobs and their results travel as bytes, to a worker and back."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import lru_cache
 from typing import Final

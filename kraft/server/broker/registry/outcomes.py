@@ -1,7 +1,5 @@
 """Remembers the outcomes of costly jobs. A job holds all of its input, so its outcome never changes."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Parses and checks schemas for the coordinator, a few at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable

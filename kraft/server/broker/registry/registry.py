@@ -1,7 +1,5 @@
 """The broker's part for the schema registry, which loads the rest at its first use."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING

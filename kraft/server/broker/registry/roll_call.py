@@ -5,8 +5,6 @@ topic was created. Either would answer "not found" for a schema that exists, and
 since deserializers do not ask twice. So the broker asks other brokers for the topic's newest leader epoch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final

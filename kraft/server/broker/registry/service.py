@@ -1,7 +1,5 @@
 """The registry as any broker offers it: takes commands to the coordinator, and repeats them in a failover."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any, Final

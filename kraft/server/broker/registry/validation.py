@@ -4,8 +4,6 @@ A tag is the bytes by which a record names its schema: an id or a GUID. Only acc
 no refusals, so a schema counts from the moment of its registration.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict, defaultdict
 from collections.abc import Container, Sequence

@@ -1,7 +1,5 @@
 """One command's use of the shard, from its first read to the proof that its reply may leave."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from coordinator.decision import LogRecord, ShardDecision, size_of

@@ -3,8 +3,6 @@
 The arguments are the limits: CPU seconds for each job, and bytes of memory. The worker ends with its socket.
 """
 
-from __future__ import annotations
-
 import sys
 
 from kraft.server.broker.registry.jobs import perform

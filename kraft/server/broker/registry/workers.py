@@ -1,7 +1,5 @@
 """Runs jobs in child processes, so that a slow or crashing parser cannot harm the broker."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Serves the followers of the partitions that this broker leads: a stream for each, and log comparisons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from math import inf

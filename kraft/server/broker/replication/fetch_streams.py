@@ -3,8 +3,6 @@
 A small exchange runs inside the callback that has read it: without a task, a future or a timer of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

@@ -1,7 +1,5 @@
 """Sends this broker's replica fetches: one loop for each leader that the broker follows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Carries ISR changes from the leaders on this broker to the controller, and the replies back (KIP-497)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import islice

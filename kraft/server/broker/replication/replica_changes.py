@@ -8,8 +8,6 @@ The image is published after the first turn, and new partitions once their logs 
 replica with a pending change applies that change first (see `Replicas`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable

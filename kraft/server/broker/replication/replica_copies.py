@@ -1,7 +1,5 @@
 """Copies batches that are intact on any replica to a replica with a corrupt segment."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The parts of a broker that share groups use."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Joins the broker's three roles for share groups as one part."""
 
-from __future__ import annotations
-
 from kraft.server.broker.part import Part
 from kraft.server.broker.shares.context import ShareContext
 from kraft.server.broker.shares.groups.service import CLAIMERS, FORGET, RESTORE, ShareGroupService

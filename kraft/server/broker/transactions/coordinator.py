@@ -5,8 +5,6 @@ has its marker. Delivery does not depend on a waiting client: after a disconnect
 finds the prepared transaction.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine

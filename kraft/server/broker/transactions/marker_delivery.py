@@ -1,7 +1,5 @@
 """Sends transaction markers to partition leaders in batches, until all are acknowledged."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence

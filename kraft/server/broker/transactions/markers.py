@@ -4,8 +4,6 @@ A call is a list of [producer id, epoch, kind, coordinator epoch, [[topic, [part
 has one list of error codes per marker, in partition order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Producer ids in blocks from the controller (KIP-730)."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kafkawire.errors import KafkaError

@@ -5,8 +5,6 @@
 3. The offsets stay pending until the transaction's marker reaches that partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

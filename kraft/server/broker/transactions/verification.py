@@ -4,8 +4,6 @@ See KIP-890 and Kafka's `AddPartitionsToTxnManager`. A call is [transactional id
 partition]], whether to add]. The reply has one error code per partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence

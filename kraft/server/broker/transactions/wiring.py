@@ -1,7 +1,5 @@
 """Transactions, wired to one broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """The requests and responses of consumer instances, with the names of Confluent's REST Proxy."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Final, Literal
 

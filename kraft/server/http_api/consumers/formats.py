@@ -3,8 +3,6 @@
 Child processes decode the formats that have a schema, since a few bytes can stand for a huge value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import takewhile

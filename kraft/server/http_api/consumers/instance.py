@@ -7,8 +7,6 @@ A sent response may still be lost with its caller. Only the caller's next reques
 lives. An instance that ends without such a request therefore does not commit its last response.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

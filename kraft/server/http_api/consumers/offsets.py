@@ -1,7 +1,5 @@
 """Commits and looks up a group's offsets with their metadata, also for a consumer that is no member."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kafkawire.apis import ApiKey

@@ -5,8 +5,6 @@ client has the creator's principal and address. Each request is checked again wi
 an ACL may name a host, and because fetched records may be older than a change of the ACLs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

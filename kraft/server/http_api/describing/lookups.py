@@ -1,7 +1,5 @@
 """Finds the topics and brokers that a caller may see, in this broker's metadata. Raises one of FAILURES."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

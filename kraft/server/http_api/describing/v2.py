@@ -1,7 +1,5 @@
 """Version 2: plain lists and objects."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated
 

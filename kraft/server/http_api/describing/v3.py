@@ -3,8 +3,6 @@
 The generated clients of the REST Proxy demand every link, so some links lead to routes that are not served.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """Cuts a stream of bytes into JSON objects, in time that is linear in the bytes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 Child processes encode, since a schema's patterns and unions can make one value take minutes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal, NamedTuple
 from urllib.parse import quote

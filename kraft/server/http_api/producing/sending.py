@@ -1,7 +1,5 @@
 """Turns embedded data into bytes, and hands records to the caller's producer."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Version 2: a list of records in one format. No record is sent unless all records can be encoded."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Annotated, Final

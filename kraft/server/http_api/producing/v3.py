@@ -3,8 +3,6 @@
 The records that have arrived together are a round. A round's results leave before more bytes are read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Final, Literal

@@ -4,8 +4,6 @@ The member acquires only as many records as waiting requests ask for. The member
 leader, and releases the task when the caller has been silent for the group's lock time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finishes a task whose holder is gone, by a share session under the id of the holder's member."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 A receipt is no secret and has no signature: its fields allow nothing that the Kafka port would refuse.
 """
 
-from __future__ import annotations
-
 import base64
 from enum import IntEnum
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Serves the routes of queues, and the outcomes that other brokers pass on to this holder."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress

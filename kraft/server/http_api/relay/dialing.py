@@ -1,7 +1,5 @@
 """The client's end of a relayed connection. The metadata give each broker's id as its host."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

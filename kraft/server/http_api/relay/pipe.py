@@ -4,8 +4,6 @@ A message is a credit (4 bytes) and data. The credit counts the bytes that the s
 since its last message. At most WINDOW bytes are unread, so a muted connection slows its client, as TCP does.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

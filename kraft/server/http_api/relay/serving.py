@@ -1,7 +1,5 @@
 """The broker's end of a relayed connection. The first message of a channel names the caller."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

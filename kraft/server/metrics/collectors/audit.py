@@ -1,7 +1,5 @@
 """Collects the counts of the audit log."""
 
-from __future__ import annotations
-
 from kraft.server.metrics.catalogue import NodeMetrics
 from kraft.server.metrics.exposition import Exposition
 from kraft.server.security.audit import AuditLog, Category

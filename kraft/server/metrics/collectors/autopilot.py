@@ -1,7 +1,5 @@
 """Collects the autopilot's state and actions."""
 
-from __future__ import annotations
-
 from kraft.server.controller.quorum_member import QuorumMember
 from kraft.server.metrics.catalogue import AutopilotMetrics
 from kraft.server.metrics.exposition import Exposition

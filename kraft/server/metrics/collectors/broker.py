@@ -1,7 +1,5 @@
 """Collects a broker's state, traffic and disks."""
 
-from __future__ import annotations
-
 import asyncio
 from enum import IntEnum
 from operator import attrgetter

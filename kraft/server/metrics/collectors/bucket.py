@@ -1,7 +1,5 @@
 """Collects a broker's work with the bucket. A broker without a bucket has no such series."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kraft.server.broker.broker import BrokerServer

@@ -1,7 +1,5 @@
 """Collects the dates on which a node's certificates expire."""
 
-from __future__ import annotations
-
 from kraft.server.metrics.catalogue import CertificateMetrics
 from kraft.server.metrics.exposition import Exposition
 from kraft.server.security.expiry import by_expiry

@@ -1,7 +1,5 @@
 """Collects the state of a broker's log cleaner."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 

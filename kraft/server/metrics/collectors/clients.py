@@ -3,8 +3,6 @@
 Clients choose the names. A reserved prefix keeps clients from forging a node's metrics.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Collects the connections of a broker's clients."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Collects the cluster's state, its elections, and the times of a controller's decisions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

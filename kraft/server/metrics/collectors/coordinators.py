@@ -1,7 +1,5 @@
 """Collects the states and load times of a broker's coordinators."""
 
-from __future__ import annotations
-
 from collections import Counter
 from statistics import fmean
 from typing import Any, Final

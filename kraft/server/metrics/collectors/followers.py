@@ -1,7 +1,5 @@
 """Collects how a broker's replicas keep up with their leaders."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

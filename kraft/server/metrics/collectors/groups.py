@@ -4,8 +4,6 @@ A group has one coordinator, so each series appears once in the cluster. Offsets
 watermarks, so a consumer never seems to be ahead of its partition.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Collects the state of Iceberg tables. A cluster without tables has no such series."""
 
-from __future__ import annotations
-
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.metrics.catalogue import IcebergMetrics
 from kraft.server.metrics.exposition import Exposition

@@ -1,7 +1,5 @@
 """Collects the scheduler's figures, the memory budget and the cleaner's backlog."""
 
-from __future__ import annotations
-
 import time
 
 from kafkawire.private.load import UNCLASSIFIED

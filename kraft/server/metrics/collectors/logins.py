@@ -1,7 +1,5 @@
 """Collects the logins of a broker's SASL listeners."""
 
-from __future__ import annotations
-
 from kraft.server.broker.network.login_report import LoginReport
 from kraft.server.metrics.catalogue import LoginMetrics
 from kraft.server.metrics.collectors.connections import PROCESSOR

@@ -1,7 +1,5 @@
 """Collects a broker's share of each mirror."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kafkawire.private.mirrors import ProblemKind

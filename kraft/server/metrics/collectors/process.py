@@ -1,7 +1,5 @@
 """Collects the metrics of a node's process and event loop."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """Counts the requests that wait on a broker's partitions. Only a scrape pays for that, and no request."""
 
-from __future__ import annotations
-
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.broker.handlers.records.fetch import waiting_fetches
 from kraft.server.metrics.catalogue import RequestMetrics

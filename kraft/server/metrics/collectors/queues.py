@@ -1,7 +1,5 @@
 """Collects the tasks of the share groups that a broker coordinates. Imported once such a group exists."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 

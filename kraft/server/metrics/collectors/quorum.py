@@ -1,7 +1,5 @@
 """Collects a node's view of the metadata quorum: as a voter, or as a broker that observes."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Collects the rates and the throttling of a broker's clients."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final, cast
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """Collects the size of the schema registry, and a broker's responses for it."""
 
-from __future__ import annotations
-
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.metrics.catalogue import RegistryMetrics
 from kraft.server.metrics.exposition import Exposition

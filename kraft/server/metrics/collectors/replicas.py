@@ -1,7 +1,5 @@
 """Collects the state of a broker's replicas: as totals, and for each partition."""
 
-from __future__ import annotations
-
 from kraft.server.metrics.catalogue import BrokerMetrics, ClusterMetrics, LeaderMetrics, ReplicaMetrics
 from kraft.server.metrics.exposition import Exposition, SeriesRow
 from metadata.image import TopicsImage

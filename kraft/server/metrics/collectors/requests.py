@@ -3,8 +3,6 @@
 The meters wrap the handlers at the first scrape. A broker that nobody scrapes pays nothing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final

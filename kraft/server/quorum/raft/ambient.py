@@ -8,8 +8,6 @@ behave like the originals.
 All drivers must share one thread. A driver never yields during a call into pysyncobj.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Protocol

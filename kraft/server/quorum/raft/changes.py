@@ -1,7 +1,5 @@
 """Runs the leader's changes of the voters, one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

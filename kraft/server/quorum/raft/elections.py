@@ -1,7 +1,5 @@
 """Decides when this node starts an election, and answers pre-vote requests."""
 
-from __future__ import annotations
-
 import math
 
 from kraft.server.quorum.config import QuorumConfig

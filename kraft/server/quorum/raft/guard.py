@@ -5,8 +5,6 @@ by disabling each rule in turn. The exception is `counts_vote`, since the simula
 messages. Section numbers refer to the Raft paper (Ongaro and Ousterhout, 2014).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

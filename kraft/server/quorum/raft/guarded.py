@@ -1,7 +1,5 @@
 """Holds pysyncobj's outgoing messages until the state that they depend on is durable."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ that has caught up to start an election, and keeps its own vote available until 
 leads after one election timeout, the hand-over ends, and a node that still leads appends again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Between two voters that have applied the same entries, a heartbeat and its reply
 messages are known in advance, so a comparison replaces their validation, the guards and pysyncobj's tick.
 """
 
-from __future__ import annotations
-
 from kraft.server.quorum.config import QuorumConfig
 from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.raft.elections import Elections

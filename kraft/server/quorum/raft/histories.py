@@ -5,8 +5,6 @@ reverted only voter needs nobody's vote for that. So each message of a dynamic q
 sender knows to be committed. The entry's digest tells it from another entry with the same index and term.
 """
 
-from __future__ import annotations
-
 from kraft.server.quorum.identity import IdentityKeeper, RevertedError
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft import guard

@@ -5,8 +5,6 @@ fields, with a term added to every reply. `pre_vote`, `pre_vote_reply`, `stale_t
 `hello` only introduces its sender, and no static quorum sends one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Admits senders as members, and keeps Raft's peers in step with the log's voters and with the contacts."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kraft.server.quorum.config import QuorumConfig

@@ -4,8 +4,6 @@ Without pre-vote, an isolated node raises its term with every attempt. When the 
 deposes a healthy leader.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 

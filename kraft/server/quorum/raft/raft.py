@@ -4,8 +4,6 @@ Replaces SyncObj's unpickling of commands and dumps, its proposal queue and its 
 ints, so that sets iterate in the same order in every process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

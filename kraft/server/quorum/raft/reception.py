@@ -1,7 +1,5 @@
 """Passes incoming messages through the guards to pysyncobj."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Takes and sends this node's snapshots, and installs snapshots from the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

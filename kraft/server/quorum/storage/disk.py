@@ -3,8 +3,6 @@
 Disk work never waits for CPU-bound work.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

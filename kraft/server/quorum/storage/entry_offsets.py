@@ -3,8 +3,6 @@
 The two are counted separately (see `metadata.log`). Brokers report applied records; voters report entries.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Reads a stopped controller's files without changing them, and finds the part that is intact."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -8,8 +8,6 @@ The commit index is not stored; a leader resends or recomputes it. A stored comm
 entries whose replacement was lost in a power loss.
 """
 
-from __future__ import annotations
-
 from typing import overload
 from uuid import UUID
 

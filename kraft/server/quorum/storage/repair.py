@@ -5,8 +5,6 @@ a learner, and credits it with nothing. The node keeps the intact part of its lo
 aside, since they may be the last copy of an entry.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import NamedTuple
 from uuid import UUID

@@ -5,8 +5,6 @@ pysyncobj needs both entries at the head of a compacted log.
 The file is named `<last index>-<last term>.checkpoint`, as in KIP-630. Followers are sent the file unchanged.
 """
 
-from __future__ import annotations
-
 import math
 from struct import Struct
 from typing import NamedTuple, Protocol

@@ -4,8 +4,6 @@ Term and vote have Kafka's names, and a checksum. The identity is under `quorum`
 that earlier releases still read the file. Only a member of a dynamic quorum has a `seat` there.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -9,8 +9,6 @@ outside the journal's directory. With these, `inspection` tells damage from a po
 A voter of a static quorum keeps only the mark, and only from `cluster.version` 7 on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kafkawire.records import build_batch, headers, records

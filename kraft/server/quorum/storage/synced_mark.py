@@ -5,8 +5,6 @@ which hides damage to the newest entries. The mark is never too high, because it
 truncation.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import NamedTuple
 

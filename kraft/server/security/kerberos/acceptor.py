@@ -1,7 +1,5 @@
 """The service principal of a listener. It accepts tickets with the keys in its keytab."""
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final, NamedTuple
 

@@ -11,8 +11,6 @@ The last two messages are signed with the ticket's session key. The user comes f
 Kafka, the name in the last message is ignored: some clients put the broker's name there.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from gssapi import raw

@@ -4,8 +4,6 @@ The rules mean what they mean to Kafka's `KerberosShortNamer`. A rule that would
 refused here at once.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Prepares a node's process for Kerberos."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 

@@ -1,7 +1,5 @@
 """Finds the SCRAM account of a user or a delegation token in the metadata, or makes an account up."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Checks the logins of one node: those of Kafka's clients, and those of HTTP callers."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import secrets

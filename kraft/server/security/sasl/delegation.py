@@ -1,7 +1,5 @@
 """The passwords of delegation tokens. They derive from `delegation.token.secret.key`, and are not stored."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 

@@ -1,7 +1,5 @@
 """Derives keys from passwords on one thread, so that logins take neither the event loop nor all cores."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The server's side of OAUTHBEARER (RFC 7628, KIP-255). Extensions are accepted and ignored, as in Kafka."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """The server's side of PLAIN (RFC 4616)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Mapping

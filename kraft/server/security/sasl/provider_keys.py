@@ -4,8 +4,6 @@ The keys are read at the start, at each refresh, and when a token names an unkno
 last keys stay in use, and the node goes on: a provider that is down must not take the cluster with it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

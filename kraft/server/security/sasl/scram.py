@@ -1,7 +1,5 @@
 """The server's side of SCRAM (RFC 5802, RFC 7677). As in Kafka, passwords are UTF-8 without SASLprep."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import b64encode

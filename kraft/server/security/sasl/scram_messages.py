@@ -3,8 +3,6 @@
 The parsers raise ValueError with a reason that holds nothing of the message.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from typing import Final, NamedTuple

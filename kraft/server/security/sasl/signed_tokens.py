@@ -4,8 +4,6 @@ The key decides the algorithm, never the token. Only algorithms with public keys
 `none` nor an HMAC with a public key as its secret can pass.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64decode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What a mechanism says to a client's message: a reply, a verdict, or slow work for the shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 

@@ -4,8 +4,6 @@ Anybody can make such a token for any user, so they serve only tests. A node tak
 that is bound to loopback, and lends that login to no other port.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import urlsafe_b64decode
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Finds certificates that Java accepts and OpenSSL refuses, by a handshake in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Checks a change of a listener's TLS settings before the change is stored."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Tells who the client of a finished handshake is, or why a handshake has failed."""
 
-from __future__ import annotations
-
 import ssl
 from time import time
 from typing import TYPE_CHECKING, Final

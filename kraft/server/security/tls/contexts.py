@@ -1,7 +1,5 @@
 """Builds the TLS contexts of one listener from its settings and files."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import warnings

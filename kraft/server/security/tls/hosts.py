@@ -1,7 +1,5 @@
 """Says whether a certificate is for a host, by the rules of Java's clients and of OpenSSL."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection

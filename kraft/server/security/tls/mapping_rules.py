@@ -1,7 +1,5 @@
 """`ssl.principal.mapping.rules`: turns a distinguished name into a user name (KIP-371)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 ACLs and `super.users` of a Kafka cluster hold these exact texts.
 """
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 from typing import Final

@@ -1,7 +1,5 @@
 """The current TLS contexts of all listeners of a node. They follow the files and the dynamic configs."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import ssl

@@ -1,7 +1,5 @@
 """Resolves the `ssl.*` keys of one listener."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

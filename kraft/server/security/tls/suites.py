@@ -1,7 +1,5 @@
 """Applies Java's names of TLS versions and cipher suites to an `SSLContext`."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from typing import Final

@@ -1,7 +1,5 @@
 """The client's end of a channel: messages in both directions, without a task or a future for each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

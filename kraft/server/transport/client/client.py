@@ -1,7 +1,5 @@
 """Maintains one client link to a peer, and reconnects when the link is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """The client's side of one established link: calls, streams, channels and notifications."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

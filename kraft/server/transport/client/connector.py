@@ -1,7 +1,5 @@
 """The TCP connections of one session, which can be aborted as well as closed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

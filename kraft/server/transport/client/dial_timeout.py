@@ -5,8 +5,6 @@ finds a returning machine sooner than TCP's retransmissions. Each later step of 
 its own. That limit doubles whenever a step exceeds it, as Kafka's `socket.connection.setup.timeout.ms` does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

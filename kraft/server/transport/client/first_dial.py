@@ -1,7 +1,5 @@
 """Spreads the first handshakes of many links over time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

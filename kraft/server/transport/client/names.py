@@ -1,7 +1,5 @@
 """Resolves the host names of peers for aiohttp, without a timeout."""
 
-from __future__ import annotations
-
 import socket
 
 from aiohttp.abc import AbstractResolver, ResolveResult

@@ -4,8 +4,6 @@ A node that has ever been admitted keeps trying instead: its cluster may be in t
 secret or of the certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection

@@ -6,8 +6,6 @@ plain requests get an answer that names the mistake. `routes` decides what a pla
 A Kafka client never gets an HTTP response: Java would read "HTTP" as the size of a frame of 1.2 GB.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """The server's end of a channel: messages in both directions, without a task or a future for each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Dispatches the messages of one link to their handlers, and sends the replies."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from typing import Any

@@ -7,8 +7,6 @@
 No request stops the node, because the caller's retry would stop the next node too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable

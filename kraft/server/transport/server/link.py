@@ -1,7 +1,5 @@
 """The server's view of one connected peer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

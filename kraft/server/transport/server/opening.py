@@ -1,7 +1,5 @@
 """Holds an established connection until its first byte shows which protocol the caller speaks."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

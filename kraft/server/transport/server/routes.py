@@ -1,7 +1,5 @@
 """The HTTP routes of a node, each with the permission that its callers need."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

@@ -4,8 +4,6 @@
 bodies are read. Silent connections are closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """`kraft acls`, on kraft-node and on Apache Kafka. Both allow everything that has no ACL."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

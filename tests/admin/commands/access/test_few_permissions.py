@@ -1,7 +1,5 @@
 """Commands and `kraft top` against a secured kraft-node, as its administrator and with few permissions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.admin.commands.access.test_secured_clusters import administer

@@ -1,7 +1,5 @@
 """The SDK and `kraft produce` work with the permissions that the manual lists, and name a missing one."""
 
-from __future__ import annotations
-
 import pytest
 
 import kraft

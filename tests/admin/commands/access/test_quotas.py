@@ -1,7 +1,5 @@
 """`kraft quotas`."""
 
-from __future__ import annotations
-
 
 def test_quotas_are_set_listed_and_deleted(cli, name):
     done = cli(f"quotas set --user {name} producer_byte_rate=10MiB/s request_percentage=12.5")

@@ -1,7 +1,5 @@
 """Commands over TLS and SASL, and refused permissions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """`kraft users`."""
 
-from __future__ import annotations
-
 import io
 import os
 import termios

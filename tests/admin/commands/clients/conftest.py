@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.groups.offsets import commit_offsets

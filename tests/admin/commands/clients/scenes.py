@@ -1,7 +1,5 @@
 """Records, members and transactions for the tests of groups and transactions."""
 
-from __future__ import annotations
-
 import time
 import uuid
 

@@ -1,7 +1,5 @@
 """Groups and transactions while a broker is down."""
 
-from __future__ import annotations
-
 import re
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """Lag as time, and the marks of groups, in the commands, the doctor, `kraft top` and the metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """`kraft groups reset`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.errors import OperationError

@@ -1,7 +1,5 @@
 """`kraft groups`: listing, members and deletion."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands on brokers that serve only older versions of some requests, as Redpanda and Kafka 2 do."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.apis import ApiKey

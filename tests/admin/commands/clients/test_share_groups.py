@@ -1,7 +1,5 @@
 """`kraft groups` on a share group of Apache Kafka's own consumer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

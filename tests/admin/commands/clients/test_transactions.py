@@ -1,7 +1,5 @@
 """`kraft transactions`."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Opens the console in a headless Chromium, and fails on a script error or a request to another host."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import AsyncIterator

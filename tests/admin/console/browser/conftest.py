@@ -1,7 +1,5 @@
 """A page of a writable console, and a topic and a group to look at."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING

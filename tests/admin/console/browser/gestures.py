@@ -1,7 +1,5 @@
 """Finds and uses the parts of a page by their roles and labels, as a person would."""
 
-from __future__ import annotations
-
 from playwright.async_api import Locator, Page, expect
 
 

@@ -1,7 +1,5 @@
 """Writes docs/pictures/console*.png: the console on the showcase, with the fonts Inter and JetBrains Mono."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

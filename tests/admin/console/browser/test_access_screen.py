@@ -1,7 +1,5 @@
 """The login form, the access screen, and the pages of a user with few rights."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

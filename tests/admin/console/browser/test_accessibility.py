@@ -1,7 +1,5 @@
 """Each screen and dialog passes axe in both themes, and fits a phone."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The autopilot screen."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The cluster screen, while the cluster works and while the cluster fails."""
 
-from __future__ import annotations
-
 import re
 from contextlib import AsyncExitStack
 from pathlib import Path

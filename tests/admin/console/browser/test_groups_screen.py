@@ -1,7 +1,5 @@
 """The groups screen shows lag, and resets offsets only after a preview."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Each link finds exactly what it names, whatever the bytes."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import Page, expect
 

@@ -1,7 +1,5 @@
 """The messages screen finds, tails, decodes and replays records."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from playwright.async_api import Page, Route, expect

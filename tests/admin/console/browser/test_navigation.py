@@ -1,7 +1,5 @@
 """Links, the keyboard, and refreshes that leave the user alone."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import Page, expect
 

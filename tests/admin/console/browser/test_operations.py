@@ -1,7 +1,5 @@
 """Truncation and the numbers that follow, and the pages of a broker, of moves and of transactions."""
 
-from __future__ import annotations
-
 import re
 from contextlib import AsyncExitStack
 from pathlib import Path

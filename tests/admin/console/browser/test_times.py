@@ -1,7 +1,5 @@
 """Charts show their gaps and a chosen period, and each time names its zone."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

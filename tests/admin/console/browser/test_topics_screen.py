@@ -1,7 +1,5 @@
 """The topics screen and the configuration screen."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 Node.js comes with pyright. The tools are installed in `build/`, at the versions in `package-lock.json`.
 """
 
-from __future__ import annotations
-
 import filecmp
 import shutil
 import sys

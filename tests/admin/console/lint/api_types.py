@@ -3,8 +3,6 @@
 The type check therefore fails when a Struct loses a field that the browser reads.
 """
 
-from __future__ import annotations
-
 import json
 
 

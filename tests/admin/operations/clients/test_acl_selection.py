@@ -1,7 +1,5 @@
 """The ACLs that a selection creates, lists and deletes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.access.acl_selection import AclSelection

@@ -1,7 +1,5 @@
 """Requests to the coordinators of many groups."""
 
-from __future__ import annotations
-
 import pytest
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """The rule that tells a hanging transaction from a slow transaction."""
 
-from __future__ import annotations
-
 import pytest
 
 from kraft.admin.operations.transactions.hanging import PartitionTransaction, abandoned

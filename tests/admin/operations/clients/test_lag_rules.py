@@ -1,7 +1,5 @@
 """The arithmetic of lag, and the rule for stuck partitions, on given samples."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A running broker adds and removes listeners."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Malformed requests affect only their own connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

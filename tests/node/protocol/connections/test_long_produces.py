@@ -1,7 +1,5 @@
 """Long Produce requests: other clients proceed, order is kept, and decompressed size is bounded."""
 
-from __future__ import annotations
-
 import select
 import time
 from collections.abc import Callable

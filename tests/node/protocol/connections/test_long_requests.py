@@ -1,7 +1,5 @@
 """Requests with thousands of items are answered without blocking other requests."""
 
-from __future__ import annotations
-
 import select
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Pipelined requests on one connection: ordered responses and bounded buffering."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

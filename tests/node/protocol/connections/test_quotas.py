@@ -1,7 +1,5 @@
 """Quotas on real sockets. The waits are long, and end when the test lifts the quota."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

@@ -1,7 +1,5 @@
 """Admin requests: deleting records, replacing configs, features and unregistering brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Requests for authorized operations report that everything is allowed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Compaction on a real broker: superseded records are removed, and uncompactable records are rejected."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """KIP-848 groups on the wire: descriptions, log lines, and a broker that has the protocol turned off."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

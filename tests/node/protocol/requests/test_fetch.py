@@ -1,7 +1,5 @@
 """Fetch: positions, limits, waiting, sessions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Per-group configs and their effect on KIP-848 members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """Group and offset requests: every version, and invalid requests."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 A poll that fails to end outlasts the wire's timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

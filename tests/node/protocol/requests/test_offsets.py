@@ -1,7 +1,5 @@
 """ListOffsets and OffsetForLeaderEpoch."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

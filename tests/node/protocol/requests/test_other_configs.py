@@ -1,7 +1,5 @@
 """Log levels, client metrics, keys of plugins, and keys that only Kafka obeys."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

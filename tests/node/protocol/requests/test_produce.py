@@ -1,7 +1,5 @@
 """Produce: accepted and rejected batches. A rejection leaves no trace."""
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Callable

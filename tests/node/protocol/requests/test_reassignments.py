@@ -1,7 +1,5 @@
 """Election and reassignment requests to one broker, with all their errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Storing and describing quotas and credentials; other security APIs on a broker without security."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import itemgetter
 from typing import Any

@@ -1,7 +1,5 @@
 """Topic ids (KIP-516): a deleted topic's id stays unknown even if its name is reused."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Topics, configuration and descriptions of the cluster."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 from uuid import UUID, uuid4

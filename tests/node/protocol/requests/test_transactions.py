@@ -1,7 +1,5 @@
 """Transactions against a real broker: from begin to end, what readers see, and what is refused."""
 
-from __future__ import annotations
-
 import itertools
 import struct
 import time

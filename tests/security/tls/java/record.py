@@ -1,7 +1,5 @@
 """Renews this folder with `keytool` and Apache Kafka's jars: `python -m tests.security.tls.java.record`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Sequence

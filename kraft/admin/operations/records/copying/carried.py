@@ -6,8 +6,6 @@ the new topic that equals a late record of the same partition in all of these. E
 one record of the new topic, since several records may be equal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.private.copy_journal import OffsetRun, OffsetSet

@@ -1,7 +1,5 @@
 """Remembers the codecs of the source's batches, because the consumers may be unable to read another codec."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from kafkawire.compression import Compression

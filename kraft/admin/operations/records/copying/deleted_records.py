@@ -3,8 +3,6 @@
 Kafka Streams deletes the processed records of its repartition topics every 30 s. Nobody misses such records.
 """
 
-from __future__ import annotations
-
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.records.copying.group_offsets import plan_groups
 from kraft.admin.operations.records.known_topics import known_topic

@@ -4,8 +4,6 @@ A topic with new records gets a turn. A turn plans and copies like a new run of 
 same checks and guarantees, and continues after any failure. A topic holds no buffer between turns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping

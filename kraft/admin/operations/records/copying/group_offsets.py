@@ -1,7 +1,5 @@
 """Translates the offsets of groups, so that a consumer continues in the copy with its next unread record."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 

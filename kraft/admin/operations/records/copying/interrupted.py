@@ -20,8 +20,6 @@ A leader forgets an idle producer, and a run may sleep for days. So a run sends 
 a `SendWindow`, which opens before the run proves by the journal or by a comparison that they are missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Mapping, Sequence

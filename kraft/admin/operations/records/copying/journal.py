@@ -4,8 +4,6 @@ An entry has the source's positions, for resuming, and the new offsets of its re
 offsets of groups. A group's offsets could not serve as the journal, because they expire.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence

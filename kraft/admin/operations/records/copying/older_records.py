@@ -4,8 +4,6 @@ Such records are older than the configs. The records are checked before they are
 the transaction, and consumers without `read_committed` would see its other records twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the records that other producers have written before or between the records of a copy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """Previews a copy: the topics to create, the offsets that are left to copy, and the groups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from typing import Final

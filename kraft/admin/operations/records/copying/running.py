@@ -1,7 +1,5 @@
 """Carries out a CopyPlan, topic by topic, and then commits the offsets of its groups."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Translates offsets that a program has stored outside Kafka."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Chooses the configs of a topic's copy."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Both topics have the same records at the same offsets up to the promotion. The c
 states those offsets as copied. So the copy continues behind them, and they translate to themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ transactions, the entry follows its acknowledged records, so a resumed copy lose
 The way back uses transactions for its entries alone; see `interrupted`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

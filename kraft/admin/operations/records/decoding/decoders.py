@@ -1,7 +1,5 @@
 """Decodes the keys and values of one search. A value that cannot be decoded is marked, and never raises."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, Self

@@ -5,8 +5,6 @@ are those of Kafka's group coordinator. Tagged fields, and the subscriptions and
 members, are left out.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds and compiles the imports of a local .proto file. Raises ValueError or OSError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

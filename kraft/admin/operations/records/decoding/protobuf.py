@@ -1,7 +1,5 @@
 """Translates between Protobuf and JSON without generated classes. protoc compiles a schema's text."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loads schemas from files and from a registry. Each format imports its library on first use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Decodes the formats that need no schema."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """The SDK's replay of dead letters, for the commands and the console."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing, closing, suppress

@@ -1,7 +1,5 @@
 """Previews a replay."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The description of a replay: its records, their destinations, and the changes to their headers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from typing import Final

@@ -1,7 +1,5 @@
 """Writes the records of a previewed replay."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """Conditions on the fields of a JSON document, such as `items[].price>=10 && status=paid`."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Iterator

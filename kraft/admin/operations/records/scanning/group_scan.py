@@ -1,7 +1,5 @@
 """Reads topics as a member of a consumer group, with the SDK's reader, which also commits."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncGenerator, Sequence
 from itertools import groupby

@@ -4,8 +4,6 @@ JSON can spell a string in other bytes only with a backslash, as in `K\u00f6ln`.
 backslash is rejected by its bytes.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Callable, Iterable

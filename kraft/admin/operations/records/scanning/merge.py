@@ -1,7 +1,5 @@
 """Merges the matches of partitions by timestamp. Each partition keeps the order of its offsets."""
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import deque

@@ -4,8 +4,6 @@ A range ends when the fetcher's position has passed its last offset. No record n
 compaction, aborted transactions and transaction markers leave gaps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Resolves a query to a range of offsets in each partition. A cursor is such ranges as text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple

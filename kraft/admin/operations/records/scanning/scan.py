@@ -4,8 +4,6 @@ Kafka reads only forwards. A backward scan therefore reads windows, from the end
 window is as small as the query allows, and the following windows grow to several fetches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

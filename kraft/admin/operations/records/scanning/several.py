@@ -1,7 +1,5 @@
 """Reads one or more topics as a single series of decoded records."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence

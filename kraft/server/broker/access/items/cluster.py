@@ -1,7 +1,5 @@
 """Checks Metadata and DescribeCluster. Every client may learn the brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Checks the resources of requests about configs. Brokers, loggers and metrics count as the cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from operator import attrgetter

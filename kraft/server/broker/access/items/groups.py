@@ -1,7 +1,5 @@
 """Checks the groups of requests, and the topics that groups subscribe to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

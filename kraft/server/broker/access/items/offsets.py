@@ -1,7 +1,5 @@
 """Checks the topics of requests about a group's committed offsets."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from itertools import repeat

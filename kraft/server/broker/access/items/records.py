@@ -1,7 +1,5 @@
 """Checks the topics of requests about offsets in logs."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Checks the topics of requests that create, enlarge, describe and delete topics."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Checks the topics and transactional ids of requests about producers and transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import repeat
 from operator import attrgetter

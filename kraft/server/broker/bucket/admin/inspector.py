@@ -1,7 +1,5 @@
 """Reads the cluster's bucket for `kraft backups`, and reports the damage that a verification finds."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

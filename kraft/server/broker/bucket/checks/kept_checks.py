@@ -7,8 +7,6 @@ A check costs a listing, and each point's catalog and index pages. That shows mi
 A changed bit shows only in an object that other checks have found bad, since no other object is downloaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial

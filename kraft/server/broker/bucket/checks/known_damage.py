@@ -1,7 +1,5 @@
 """The damage in the bucket that this broker knows of. See `metadata.bucket_damage`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -10,8 +10,6 @@ The same reads notice each other remedy: an object that was put back, deleted re
 backup coordinator checks the entries of partitions without a leader, and those for the entire bucket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

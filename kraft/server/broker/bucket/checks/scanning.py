@@ -4,8 +4,6 @@ A scan costs a listing and the index pages. The listing shows each object that i
 a download shows a changed bit, so a scan can also download a range of the backup's bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Container, Mapping
 from contextlib import aclosing
 from uuid import UUID

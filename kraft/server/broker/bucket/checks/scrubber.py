@@ -7,8 +7,6 @@
 - The `Mender` scans before it ends a finding; see `scan_for_objects`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Container

@@ -1,7 +1,5 @@
 """The lines with which `kraft backups status` shows the recorded damage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

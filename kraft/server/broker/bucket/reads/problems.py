@@ -1,7 +1,5 @@
 """Reports failed reads once for each cause, however many clients retry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

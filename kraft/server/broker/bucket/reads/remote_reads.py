@@ -1,7 +1,5 @@
 """Runs the requests of the cache of remote reads. No client's timeout cancels a request."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

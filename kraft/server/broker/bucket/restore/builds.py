@@ -4,8 +4,6 @@ Internal topics go first, so that their coordinators can load. A build that fail
 next attempt. So one bad object stops no other log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from functools import partial

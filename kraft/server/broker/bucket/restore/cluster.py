@@ -4,8 +4,6 @@ Each broker with `restore.url` sends all commands, and begins again after a fail
 what it has already. The other brokers only wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

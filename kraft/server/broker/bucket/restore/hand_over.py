@@ -3,8 +3,6 @@
 The followers would otherwise wait with their finished logs, and no reassignment could end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

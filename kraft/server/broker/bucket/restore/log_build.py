@@ -1,7 +1,5 @@
 """Downloads the log of one replica. After a failure of the store, the work goes on where it has stopped."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 Only a leader reports. A follower has its log once the follower has fetched.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

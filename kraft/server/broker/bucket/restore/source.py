@@ -1,7 +1,5 @@
 """Reads the remote logs of one catalog for a restore. Each coroutine raises BucketError."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

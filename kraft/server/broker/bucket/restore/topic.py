@@ -1,7 +1,5 @@
 """Restores one topic from the cluster's own bucket."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

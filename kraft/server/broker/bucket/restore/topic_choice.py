@@ -8,8 +8,6 @@
    has as many records of the topic, since a whole catalog splits no transaction.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Tells the controller of a catalog before the catalog is stored."""
 
-from __future__ import annotations
-
 from kraft.server.broker.bucket.rounds.calls import Calls
 from metadata.controller.bucket.bucket import check_commit
 from metadata.controller.commands.bucket_commands import AnnounceCatalog, CommitCatalog

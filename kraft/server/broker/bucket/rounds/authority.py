@@ -4,8 +4,6 @@ The authority lies in each node's files, and not in the metadata. A restore that
 certificates which the old clients trust.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kraft.server.broker.bucket.access import BucketAccess

@@ -1,7 +1,5 @@
 """The calls between brokers for a round. Arguments and replies travel as MessagePack."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

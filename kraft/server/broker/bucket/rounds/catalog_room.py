@@ -8,8 +8,6 @@ That costs two requests, and is needed in two cases only: after a catalog has fo
 newest catalog is older than the retention time. Otherwise earlier catalogs are left, whose expiry makes room.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Gives the cluster the bucket that its settings name, by the rules of `metadata.controller.bucket.urls`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

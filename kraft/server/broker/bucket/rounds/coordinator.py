@@ -3,8 +3,6 @@
 Two coordinators at once are harmless, since the controller commits one catalog for each number.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from math import inf

@@ -7,8 +7,6 @@ The newest catalog never expires, and each later expiry finds the kept copy, so 
 The copy is not repacked, unlike other kept points: a damaged object must not stop the rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple

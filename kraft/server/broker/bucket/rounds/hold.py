@@ -1,7 +1,5 @@
 """Holds a broker's high watermarks for a snapshot point. Appends and replication go on meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple
 

@@ -11,8 +11,6 @@ A broker that stops cannot know whether the entire cluster stops. It waits for t
 since the other brokers may need it for their round: as the backup coordinator, or as a voter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Iterable

@@ -7,8 +7,6 @@
 Each coroutine raises BucketError.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A broker's answers to the backup coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

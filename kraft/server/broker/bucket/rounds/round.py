@@ -9,8 +9,6 @@
 Throughout this module, `before` is the committed catalog that the new catalog follows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Takes the snapshot point of a round, by the steps of `replication.backups.moments`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The state of the backup, as any broker gives it to clients and metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

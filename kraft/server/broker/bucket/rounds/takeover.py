@@ -5,8 +5,6 @@ may be only in the newest catalog, so the rounds go on from there. A catalog tha
 announced may also be a clone's, and `unknown_catalog` makes sure that it removes no record.
 """
 
-from __future__ import annotations
-
 from kraft.process.events import Events
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.rounds.calls import Calls

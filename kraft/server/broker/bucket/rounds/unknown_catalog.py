@@ -8,8 +8,6 @@ catalogs are kept, and reported until their release. A clone then cannot expire 
 original, and the original goes on from that kept point. Coroutines raise BucketError, KafkaError.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

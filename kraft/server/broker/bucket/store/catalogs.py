@@ -1,7 +1,5 @@
 """Loads the catalogs that the metadata name, and gives each local log its remote log."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Checks a listing against the objects that are known to exist. Each coroutine raises BucketError."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from typing import Final

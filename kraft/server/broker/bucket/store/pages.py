@@ -1,7 +1,5 @@
 """Keeps the index pages that were read last. An extent's bytes never change."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

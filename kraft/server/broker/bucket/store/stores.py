@@ -1,7 +1,5 @@
 """The stores that a broker has opened. Each coroutine raises BucketError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

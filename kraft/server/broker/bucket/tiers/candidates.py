@@ -1,7 +1,5 @@
 """Compares the logs of elected replicas with the bucket; see `replication.tiers.best_copy`."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 from uuid import UUID

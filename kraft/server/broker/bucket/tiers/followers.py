@@ -1,7 +1,5 @@
 """Carries the heads of tiered logs from leaders to followers; see `replication.tiers.heads`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """One run of the local retention of tiered topics; see `logstore.remote.offloading`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from kraft.process.events import Events

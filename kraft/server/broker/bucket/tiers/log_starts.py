@@ -4,8 +4,6 @@ Followers and the next catalog take the start from the leader, as after DeleteRe
 task, so that a slow store never delays the retention on disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

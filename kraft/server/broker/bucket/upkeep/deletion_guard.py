@@ -1,7 +1,5 @@
 """Writes the coordinator's signs of life, and says whether it may delete; see `replication.backups.signs`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -1,7 +1,5 @@
 """Deletes the restore points that `backup.retention.ms` no longer needs, and their objects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -16,8 +16,6 @@ have listed it, and told the user that the point is kept.
 A request is done only when the metadata have the point or its release, so no later listing can undo either.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial

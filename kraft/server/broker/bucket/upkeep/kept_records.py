@@ -1,7 +1,5 @@
 """Writes kept points and releases into the metadata. Each coroutine raises BucketError, KafkaError."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -10,8 +10,6 @@ no state but the setting: an operator cancels it by taking the setting back, and
 again at the first step, where it only reads the existing copies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from math import inf

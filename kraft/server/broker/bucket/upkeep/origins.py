@@ -1,7 +1,5 @@
 """Copies the objects of restored tiered topics into the own bucket, so that their origin can be deleted."""
 
-from __future__ import annotations
-
 import contextlib
 
 from kraft.process.events import Events

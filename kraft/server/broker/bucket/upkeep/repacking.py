@@ -4,8 +4,6 @@ The survey may take minutes, so it runs beside the rounds. The copies are made w
 each, because a catalog may gain only objects with its own number.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, NamedTuple
 

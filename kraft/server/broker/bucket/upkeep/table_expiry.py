@@ -1,7 +1,5 @@
 """Deletes the files of Iceberg tables that no table and no restore point needs. Nothing else deletes any."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

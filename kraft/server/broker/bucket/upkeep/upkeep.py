@@ -1,7 +1,5 @@
 """The part that runs the jobs between the rounds, while this broker is the backup coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

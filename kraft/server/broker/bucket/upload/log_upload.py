@@ -1,7 +1,5 @@
 """Runs the steps of one log's upload, while the replica still leads in the epoch of the snapshot point."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial

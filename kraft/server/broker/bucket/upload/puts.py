@@ -1,7 +1,5 @@
 """Puts the objects of one round, a few at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Shares a round's time, and the broker's rate of uploads, among the logs."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -12,8 +12,6 @@ the intact records behind the damage. So an unfinished repair of such a log must
 repair waits in the catalog as the log's `renewal`, and the next round goes on from there.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from math import inf

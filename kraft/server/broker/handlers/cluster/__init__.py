@@ -1,7 +1,5 @@
 """Requests about the cluster: brokers, quorum, features and API versions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

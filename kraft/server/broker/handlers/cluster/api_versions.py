@@ -13,8 +13,6 @@ kraft's own client also gets the private requests, and the id of the metadata lo
 notices another cluster at a known address, even if both clusters have the same cluster id.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Answers the calls of `kafkawire.private.disks` that describe and discard damaged ranges."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import Nothing

@@ -3,8 +3,6 @@
 Versions 0-2; version 2 can include fenced brokers (KIP-700, KIP-919, KIP-1073).
 """
 
-from __future__ import annotations
-
 from kafkawire.authorized_operations import ON_CLUSTER
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse

@@ -4,8 +4,6 @@ Versions 0-2 (KIP-595, KIP-836, KIP-853). The broker asks the active controller.
 Kafka. Unlike Kafka, the response lists their listeners, which tells learners from brokers.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from kafkawire.steps import Steps

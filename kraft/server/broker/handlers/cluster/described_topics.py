@@ -4,8 +4,6 @@ The bytes depend on the topic's image, the state of the brokers and the version 
 reused only while all three are the same. They do not depend on the user: ACLs select among them afterwards.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from kafkawire.encoded_topics import EncodedTopic, encode_topic

@@ -1,7 +1,5 @@
 """Answers the calls of `kafkawire.private.disks` on disk space and stray logs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

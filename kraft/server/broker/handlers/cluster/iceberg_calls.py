@@ -1,7 +1,5 @@
 """Answers the private calls of `kafkawire.private.iceberg`. Each call needs its right on the topic."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.call import Nothing, PrivateCall

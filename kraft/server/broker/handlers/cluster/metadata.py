@@ -7,8 +7,6 @@ topic as unknown, unless `auto.create.topics.describe.enable` is set. The respon
 topic's leaders, so that the next request finds them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import islice

@@ -3,8 +3,6 @@
 A mirror writes topics, offsets and ACLs. Its changes need ALTER on the cluster, which can grant all of that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

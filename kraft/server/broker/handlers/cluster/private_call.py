@@ -4,8 +4,6 @@ The broker answers the calls in `_OWN_CALLS`, MIRROR_CALLS, ASK_REGISTRY, and th
 Iceberg tables. It forwards every other call to the active controller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ AddRaftVoter has versions 0-1, the others version 0 (KIP-853, KIP-1312). A new v
 it has announced, so the request's listeners must only be present. Each response waits for the commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """RESTORE_TOPIC: the broker reads one topic and writes another for the caller, with the caller's rights."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import RestoredTopic, RestoreTopic

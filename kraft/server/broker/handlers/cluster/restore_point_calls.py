@@ -1,7 +1,5 @@
 """Answers the private calls of `kafkawire.private.restore_points`."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.restore_points import (

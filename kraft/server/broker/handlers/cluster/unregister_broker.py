@@ -1,7 +1,5 @@
 """UnregisterBroker (key 64): removes a broker for good; forwarded to the controller. Version 0 (KIP-631)."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from kraft.server.broker.context import AdminContext

@@ -3,8 +3,6 @@
 The update is atomic, so an error applies to the whole request.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import KafkaError
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kraft.server.broker.context import AdminContext

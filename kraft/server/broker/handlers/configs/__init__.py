@@ -1,7 +1,5 @@
 """Requests about configurations and client quotas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

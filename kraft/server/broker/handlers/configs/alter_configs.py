@@ -3,8 +3,6 @@
 Omitted keys return to their defaults. IncrementalAlterConfigs avoids this (KIP-339).
 """
 
-from __future__ import annotations
-
 from kafkawire.protocol.configs.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from kafkawire.steps import Steps
 from kraft.server.broker.context import BrokerContext

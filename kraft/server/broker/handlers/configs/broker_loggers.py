@@ -1,7 +1,5 @@
 """Shows and changes this process's log levels as a config resource (KIP-412). A restart resets them."""
 
-from __future__ import annotations
-
 import logging
 
 from kafkawire.errors import ErrorCode, KafkaError

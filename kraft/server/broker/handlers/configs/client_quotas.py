@@ -3,8 +3,6 @@
 Quotas are stored in the metadata and enforced by `kraft.server.broker.quotas`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from operator import attrgetter
 

@@ -1,7 +1,5 @@
 """The controller call that AlterConfigs and IncrementalAlterConfigs share."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from coordinator.work import in_steps

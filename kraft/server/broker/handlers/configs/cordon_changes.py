@@ -1,7 +1,5 @@
 """Validates a change of `cordoned.log.dirs` before forwarding: only the broker knows its paths."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.context import AdminContext, BrokerContext
 from kraft.server.broker.handlers.configs.broker_loggers import check_broker_id

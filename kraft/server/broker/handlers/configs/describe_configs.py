@@ -1,7 +1,5 @@
 """DescribeConfigs (key 32): the configs of any resource, and where each value comes from. Versions 1-4."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

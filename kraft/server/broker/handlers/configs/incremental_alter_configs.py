@@ -1,7 +1,5 @@
 """IncrementalAlterConfigs (key 44): sent to the controller, except log levels. Versions 0-1 (KIP-339)."""
 
-from __future__ import annotations
-
 from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,

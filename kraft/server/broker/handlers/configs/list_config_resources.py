@@ -3,8 +3,6 @@
 Version 0 lists client metrics only. An empty list of types means all types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Validates a listener change before forwarding: only the broker knows its file, ports and stores."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Requests about consumer groups of both protocols and their offsets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

@@ -3,8 +3,6 @@
 Versions 0-1. Version 1 also has each member's protocol.
 """
 
-from __future__ import annotations
-
 import uuid
 
 from coordinator.group.consumer.commands import DescribedConsumer, DescribedConsumerGroup

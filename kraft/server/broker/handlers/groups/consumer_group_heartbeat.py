@@ -3,8 +3,6 @@
 Versions 0-1. From version 1 the client generates its member id, and may subscribe by regular expression.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Awaitable
 from contextlib import suppress

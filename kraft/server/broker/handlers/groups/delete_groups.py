@@ -1,7 +1,5 @@
 """DeleteGroups (key 42): deletes groups without members, and their offsets. Versions 0-3."""
 
-from __future__ import annotations
-
 from kafkawire.errors import KafkaError
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from kraft.server.broker.context import BrokerContext

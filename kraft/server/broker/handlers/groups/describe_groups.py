@@ -4,8 +4,6 @@ An unknown group, or a group of another type, has the state "Dead". Version 6 al
 (KIP-1043).
 """
 
-from __future__ import annotations
-
 from coordinator.group.commands import DescribedGroup
 from kafkawire.authorized_operations import ON_GROUP
 from kafkawire.errors import ErrorCode, KafkaError

@@ -4,8 +4,6 @@ The coordinator is the leader of the key's partition in an internal topic. The f
 topic, and waits for its leaders. Kafka refuses that request, and so does a broker without short waits.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from coordinator.placement import partition_of

@@ -3,8 +3,6 @@
 While the group is loading, the response has no error, as in Kafka: the member need not act.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import lru_cache, partial

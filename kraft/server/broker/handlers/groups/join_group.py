@@ -4,8 +4,6 @@ The response waits until all members have joined or the rebalance times out. Fro
 gets its id with MEMBER_ID_REQUIRED, and retries with that id.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from coordinator.group.commands import JoinGroup, JoinReply, Protocol

@@ -1,7 +1,5 @@
 """LeaveGroup (key 13): removes members from a group. Versions 0-5, from version 3 several at once."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from coordinator.group.commands import LeaveGroup, MemberIdentity

@@ -3,8 +3,6 @@
 Versions 0-5. Filters by state from version 4, and by type from version 5.
 """
 
-from __future__ import annotations
-
 from coordinator.group.commands import ListedGroup
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse

@@ -4,8 +4,6 @@ The response is sent when all in-sync replicas of the coordinator's partition ha
 and partitions are rejected individually.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial

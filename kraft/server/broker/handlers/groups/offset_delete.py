@@ -1,7 +1,5 @@
 """OffsetDelete (key 47): deletes the offsets of topics that a group does not use any more. Version 0."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

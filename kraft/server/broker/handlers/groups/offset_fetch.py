@@ -4,8 +4,6 @@ Versions 1-10: several groups from version 8, topic ids in version 10. Only offs
 have are returned. With `require_stable`, pending offsets of a transaction give UNSTABLE_OFFSET_COMMIT.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from typing import Final

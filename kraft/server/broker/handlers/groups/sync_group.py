@@ -3,8 +3,6 @@
 Versions 0-5; version 5 also names the protocol that the member expects.
 """
 
-from __future__ import annotations
-
 from coordinator.group.commands import SyncGroup, SyncReply
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.sync_group import SyncGroupRequest, SyncGroupResponse

@@ -1,7 +1,5 @@
 """Requests about records: produce, fetch, find offsets, delete."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

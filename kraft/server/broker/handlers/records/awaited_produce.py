@@ -1,7 +1,5 @@
 """The response to a Produce request whose batches are appended, and may wait for replication."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Protocol

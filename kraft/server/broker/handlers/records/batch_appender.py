@@ -1,7 +1,5 @@
 """Appends one produced batch to its partition, and builds the partition's result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

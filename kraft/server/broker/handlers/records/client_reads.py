@@ -1,7 +1,5 @@
 """Reads one partition for a consumer, and builds its Fetch result."""
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchResult
 from kraft.server.broker.context import BrokerContext

@@ -4,8 +4,6 @@ The response is sent when every live replica has advanced durably, or when the r
 the timeout limits only the wait for followers: the leader's own log always advances first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Equal fetches wait together (`fetch_coalescing`). Many readers at the end of a p
 responses (`fetch_lingers`). A wide session reads only the partitions that changed (`quiet_partitions`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial

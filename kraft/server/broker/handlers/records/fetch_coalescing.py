@@ -9,8 +9,6 @@ Readers at the end of the same partitions send equal fetches.
 4. When the head ends in any other way, the oldest joined fetch becomes the head, and reads for itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence

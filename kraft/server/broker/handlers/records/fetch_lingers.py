@@ -12,8 +12,6 @@ No linger begins while the core has time to spare. Fewer readers never linger. N
 partition, or a reader with a backlog.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final

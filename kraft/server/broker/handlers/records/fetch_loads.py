@@ -4,8 +4,6 @@ As in Kafka, the disk's time does not count against `max_wait_ms`. A load goes o
 serves the next fetch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

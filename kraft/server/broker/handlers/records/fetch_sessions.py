@@ -10,8 +10,6 @@ Without an eviction the client gets full responses with session id 0, so active 
 other. `max_sessions` of 0 disables sessions.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Sequence
 from itertools import chain

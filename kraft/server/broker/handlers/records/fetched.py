@@ -4,8 +4,6 @@ A waiting fetch reads each partition once, and again only after that partition c
 costs each waiting fetch one read of one partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

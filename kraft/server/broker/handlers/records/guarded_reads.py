@@ -1,7 +1,5 @@
 """Checks a consumer's right before each read of a partition, so a revocation also ends a waiting fetch."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchResult

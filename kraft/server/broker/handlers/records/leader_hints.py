@@ -1,7 +1,5 @@
 """Names the leader to a client that asked the wrong broker, which saves a Metadata request (KIP-951)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from kafkawire.codec.primitives import TopicRef

@@ -8,8 +8,6 @@ partition gets INVALID_REQUEST.
 Consumers ask the leader. With the replica id -2, any replica answers about its whole log, committed or not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping

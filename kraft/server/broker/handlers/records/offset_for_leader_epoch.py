@@ -3,8 +3,6 @@
 Consumers ask after a leader change, to detect the truncation of records that they have read (KIP-320).
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.records.offset_for_leader_epoch import (
     OffsetForLeaderEpochRequest,

@@ -17,8 +17,6 @@ Produce requests start at once, and on the general path the request's next batch
 all can share the next trip to a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

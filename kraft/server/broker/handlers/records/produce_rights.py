@@ -1,7 +1,5 @@
 """Checks a producer's rights: WRITE on the transactional id of a transactional batch, then on the topic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kafkawire.access.acls import AclOperation, ResourceType

@@ -11,8 +11,6 @@ the client knows. Fetches then skip the partition until something happens that c
 A notification ends the watch, so a session whose client has left costs each partition one call at most.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from kafkawire.codec.primitives import TopicRef

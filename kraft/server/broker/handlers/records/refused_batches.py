@@ -6,8 +6,6 @@ order forever, an error that some clients treat as success. Later batches theref
 the rejected batch is retried.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from kafkawire.codec.primitives import TopicRef

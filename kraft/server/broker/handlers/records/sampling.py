@@ -13,8 +13,6 @@ producers send their first batches at once.
 `logstore.preparation` lists the batches that are always decoded.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kraft.server.broker.network.session import ClientSession

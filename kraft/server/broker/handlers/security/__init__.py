@@ -1,7 +1,5 @@
 """Requests about authentication, access control lists, SCRAM credentials and delegation tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

@@ -3,8 +3,6 @@
 Changes are forwarded to the controller. The response waits until this broker obeys the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

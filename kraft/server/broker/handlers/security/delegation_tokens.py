@@ -4,8 +4,6 @@ KIP-48 and KIP-373. Only a client that has proved who it is may send these reque
 otherwise a stolen token could be prolonged for ever.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kafkawire.access.acls import ANONYMOUS, AclOperation, ResourceType

@@ -1,7 +1,5 @@
 """DescribeUserScramCredentials (key 50) and AlterUserScramCredentials (key 51). Version 0 (KIP-554)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

@@ -3,8 +3,6 @@
 Both get ILLEGAL_SASL_STATE, and the connection stays open.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from kafkawire.protocol.security.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse

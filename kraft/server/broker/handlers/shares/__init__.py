@@ -1,7 +1,5 @@
 """Requests of share groups: to a partition's leader, and to a group's coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

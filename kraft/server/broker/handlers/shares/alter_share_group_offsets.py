@@ -3,8 +3,6 @@
 A missing group is created. The offset -1 leaves the start to `share.auto.offset.reset`.
 """
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.group.topics import KnownTopic

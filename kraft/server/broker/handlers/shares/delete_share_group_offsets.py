@@ -1,7 +1,5 @@
 """DeleteShareGroupOffsets (key 92): deletes an empty share group's state in some topics. Version 0."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.group.topics import KnownTopic

@@ -3,8 +3,6 @@
 Version 1 adds the lag (KIP-1226). A partition without a state has the start offset -1, and no error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from uuid import UUID
 

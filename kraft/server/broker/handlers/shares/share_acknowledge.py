@@ -11,8 +11,6 @@ A claim gets COORDINATOR_LOAD_IN_PROGRESS until a new leader has read the stored
 6. After the commit, the driver calls `DelayedAcknowledge.write_ended`. The last partition's call responds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from coordinator.share.acknowledgements import AcknowledgementBatch, ranges_of

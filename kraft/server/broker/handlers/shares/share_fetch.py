@@ -8,8 +8,6 @@ A *watch* is a fetch of no records that has MinBytes and MaxWaitMs. It waits unt
 Kafka answers such a fetch at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

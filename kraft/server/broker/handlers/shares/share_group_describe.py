@@ -1,7 +1,5 @@
 """ShareGroupDescribe (key 77): state and members of share groups. Version 1."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.group.consumer.members import by_topic

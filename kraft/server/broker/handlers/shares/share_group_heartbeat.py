@@ -1,7 +1,5 @@
 """ShareGroupHeartbeat (key 76): a member of a share group joins, stays or leaves. Version 1."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.group.consumer.members import by_topic

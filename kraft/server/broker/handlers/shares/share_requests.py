@@ -4,8 +4,6 @@ A waiting fetch does not hold its connection. A later request with acknowledgeme
 own response can leave. A later fetch that only wants to wait starts after the earlier fetch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Requests by which clients push their metrics (KIP-714)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

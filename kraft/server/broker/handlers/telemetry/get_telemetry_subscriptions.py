@@ -4,8 +4,6 @@ Kafka asks for deltas. This broker asks for cumulative sums, which are Prometheu
 right after a lost push, and when the client moves to another broker.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from uuid import uuid4
 

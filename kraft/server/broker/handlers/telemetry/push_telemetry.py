@@ -1,7 +1,5 @@
 """PushTelemetry (key 72): takes a client's metrics, which `/metrics` then shows. Version 0."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 from uuid import UUID

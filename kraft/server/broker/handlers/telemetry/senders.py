@@ -1,7 +1,5 @@
 """Identifies the sender of a telemetry request."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from coordinator.work import in_steps

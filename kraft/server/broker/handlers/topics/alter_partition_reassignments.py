@@ -3,8 +3,6 @@
 The response waits until this broker's metadata have the change, so ListPartitionReassignments shows it.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,

@@ -5,8 +5,6 @@ later created in the requested directory, although the result is an error. Below
 existing replica stays where it is, with OPERATION_NOT_ATTEMPTED.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.alter_replica_log_dirs import (
     AlterReplicaLogDirsRequest,

@@ -1,7 +1,5 @@
 """CreatePartitions (key 37): forwarded to the controller. Versions 0-3."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from kafkawire.errors import ErrorCode, KafkaError

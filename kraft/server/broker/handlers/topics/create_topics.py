@@ -3,8 +3,6 @@
 The response waits until this broker's metadata have the topics, so the client's next request finds them.
 """
 
-from __future__ import annotations
-
 from uuid import uuid4
 
 from msgspec.structs import replace

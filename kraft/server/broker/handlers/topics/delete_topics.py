@@ -1,7 +1,5 @@
 """DeleteTopics (key 20): forwarded to the controller. Versions 1-6, by name and from version 6 by id."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import chain
 from typing import NamedTuple

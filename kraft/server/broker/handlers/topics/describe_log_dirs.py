@@ -3,8 +3,6 @@
 A failed directory has KAFKA_STORAGE_ERROR, and no topics. A replica that is being moved appears twice.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kafkawire.errors import ErrorCode

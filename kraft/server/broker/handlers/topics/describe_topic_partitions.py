@@ -4,8 +4,6 @@ Topics are sorted by name, and a cursor marks the next page. The lists of eligib
 null, because null crashes Java's admin client.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Versions 0-2 (KIP-183, KIP-460). A null list means all partitions that need an e
 until this broker's metadata have the new leaders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kafkawire.errors import ErrorCode, KafkaError

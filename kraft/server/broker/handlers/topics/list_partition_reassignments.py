@@ -3,8 +3,6 @@
 A null list means all topics. Unknown partitions and partitions without a reassignment are omitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kafkawire.protocol.topics.list_partition_reassignments import (

@@ -1,7 +1,5 @@
 """Requests about transactions and producers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kafkawire.apis import ApiKey

@@ -1,7 +1,5 @@
 """AddOffsetsToTxn (key 25): makes a group's committed offsets part of a transaction. Versions 0-4."""
 
-from __future__ import annotations
-
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions
 from kafkawire.apis import ApiKey

@@ -7,8 +7,6 @@ Each transaction is atomic: if one partition is unknown or internal, the others 
 The coordinator first waits for the metadata of unknown partitions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial

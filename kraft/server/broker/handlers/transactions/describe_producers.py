@@ -3,8 +3,6 @@
 Followers respond too, so an operator can compare them with the leader.
 """
 
-from __future__ import annotations
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.describe_producers import (
     DescribeProducersRequest,

@@ -1,7 +1,5 @@
 """DescribeTransactions (key 65): the coordinator's state of transactional ids. Version 0 (KIP-664)."""
 
-from __future__ import annotations
-
 from coordinator.transaction.formats import by_topic
 from coordinator.transaction.states import TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError

@@ -4,8 +4,6 @@ The response is sent when the coordinator's replicas have the decision; markers 
 version 5 the response has the producer's next epoch (KIP-890).
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner

@@ -4,8 +4,6 @@ The controller allocates ids in blocks, so the broker can usually respond alone.
 coordinator keeps the producer id and bumps its epoch (KIP-98, KIP-360).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner

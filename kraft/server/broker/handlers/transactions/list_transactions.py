@@ -4,8 +4,6 @@ Versions 0-2. Filters by duration from version 1, by a pattern of the id from ve
 KIP-1152).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from coordinator.patterns import compiling, matching

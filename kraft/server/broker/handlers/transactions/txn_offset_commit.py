@@ -5,8 +5,6 @@ transaction. From version 5 the group coordinator adds them itself (KIP-890).
 Version 6 refers to topics by id (KIP-1319).
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

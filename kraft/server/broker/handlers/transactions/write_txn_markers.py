@@ -4,8 +4,6 @@ Admin clients send this request to abort a hanging transaction (KIP-664). Broker
 `kraft.server.broker.transactions.markers`.
 """
 
-from __future__ import annotations
-
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.marker_queue import Marker
 from kafkawire.errors import ErrorCode

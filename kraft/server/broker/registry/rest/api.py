@@ -1,7 +1,5 @@
 """Finds the handler of a request, and turns its result or refusal into a response."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Mapping

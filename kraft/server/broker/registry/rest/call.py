@@ -1,7 +1,5 @@
 """One request as its handler sees it: checked parameters, and the common shapes of responses."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import re

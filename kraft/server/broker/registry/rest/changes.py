@@ -1,7 +1,5 @@
 """The routes of operators: deletes, configs and modes."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The route of `kraft schemas import`. Confluent's mode IMPORT takes neither deleted nor invalid versions."""
 
-from __future__ import annotations
-
 import asyncio
 
 from coordinator.schemas.errors import Code, RegistryError

@@ -1,7 +1,5 @@
 """The routes that take a schema: lookups, checks, registrations and imports."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, Any, Final
 

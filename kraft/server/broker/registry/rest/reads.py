@@ -1,7 +1,5 @@
 """The routes that read subjects, versions, ids and contexts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any

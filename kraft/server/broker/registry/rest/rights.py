@@ -1,7 +1,5 @@
 """The ACLs of subjects, which are those of topics. So Kafka's tools manage them, and few users need more."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks the groups and topics of requests about share groups."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from operator import attrgetter
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Reads a queue's finished tasks for a mirror, and stores those of a mirror's source."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 from uuid import UUID

@@ -10,8 +10,6 @@ The two logs lose records independently. A leader that finds no state therefore 
 which makes the state again if the group's record says that the state exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence

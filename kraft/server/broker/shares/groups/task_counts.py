@@ -6,8 +6,6 @@
    compares the stored state with its log. Counting loads nothing, and changes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

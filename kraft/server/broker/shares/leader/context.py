@@ -1,7 +1,5 @@
 """What the share partitions of one broker have in common."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

@@ -6,8 +6,6 @@ its own clock, so no other broker's clock can get dead letters refused, or delet
 Waiting dead letters hold back retention, so a full disk takes them from its reserve, as it takes markers.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from kafkawire.aliases import Buffer

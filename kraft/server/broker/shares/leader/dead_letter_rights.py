@@ -1,7 +1,5 @@
 """Decides what the broker may do for a group's dead letters: what their sponsor may do directly."""
 
-from __future__ import annotations
-
 from kafkawire.access.acls import CLUSTER_NAME, AclOperation, ResourceType
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.shares.context import ShareContext

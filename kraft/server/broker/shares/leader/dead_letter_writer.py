@@ -5,8 +5,6 @@ stays Archiving until its dead letter is committed. Retention spares the record 
 sponsor may change the retention.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Final

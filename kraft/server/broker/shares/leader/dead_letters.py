@@ -1,7 +1,5 @@
 """Makes dead letters from the records of a log (KIP-1191)."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -14,8 +14,6 @@ no successor delivers its records within `CLAIM_GRACE` from the request, unless 
 that successor (see `roll_call`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -19,8 +19,6 @@ Every state may end in CLOSED, which is final. A driver closes when its leader e
 or when no share session names the share partition and the stored state has everything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final

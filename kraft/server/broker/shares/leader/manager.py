@@ -1,7 +1,5 @@
 """The share sessions of a broker, and the share partitions that the broker leads."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final

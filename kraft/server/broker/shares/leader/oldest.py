@@ -1,7 +1,5 @@
 """Finds the age of a queue's oldest task."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

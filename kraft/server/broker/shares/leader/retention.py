@@ -8,8 +8,6 @@ A failed task that awaits its dead letter is left to the hold of the dead letter
 letters wait for the room that only retention can make.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple

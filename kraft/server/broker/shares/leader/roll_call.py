@@ -4,8 +4,6 @@ The group's coordinator names the *claimers*: the members that subscribe to the 
 claimer *reports* in a fetch that it has nothing left to claim in the partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress

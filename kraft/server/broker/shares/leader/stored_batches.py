@@ -8,8 +8,6 @@ Batches are judged in the step that reads them (see `CommittedReader`). A batch 
 as unreadable, because a client would reject its tasks.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Measures a part of a log that cannot be read, so that a queue can go on behind that part."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from kafkawire.errors import KafkaError

@@ -1,7 +1,5 @@
 """The share coordinator of one broker: runs commands on its shards, and prunes their logs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ one call. Every command may be repeated or overtaken without harm (see `coordina
 Kafka's counterpart is `DefaultStatePersister`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
