@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help generate tools demo lint lint-console bench docs pictures interop bytecode kernels lock clean release manifest test-newest \
 	test test-without-lint test-rest test-full test-long test-simulations test-histories test-planted test-properties test-tools \
-	test-alone test-lowest test-celery test-containers compiled test-compiled \
+	test-alone test-lowest test-celery test-containers \
 	test-apache test-apache-sdk test-apache-admin test-apache-admin-3 test-apache-oldest test-takeover \
 	prepare-windows test-windows test-install lint-platforms release-check release-tools kerberos-tools search select-tests \
 	mutation
@@ -245,27 +245,6 @@ NEWEST = PYTHON=$$(.ci/find-python $(lastword $(PYTHONS))) VENV=.venv-newest
 
 test-newest:
 	$(MAKE) --keep-going test-without-lint test-rest test-full $(NEWEST)
-
-# The compiled wheel, in an environment of its own. It is built again when a source has changed.
-COMPILED := $(abspath $(VENV))/compiled
-
-compiled: $(WITH)lint
-	$(BIN)/python -m benchmarks.compiled_build
-
-# The wheel's packages stand before the checkout on the path. Tests and simulations would run their source, so
-# tests/compiled_site loads the compiled modules for them. The demo runs as a user's does.
-COMPILED_TESTS := $(addprefix tests/,node/protocol logstore replication coordinator)
-
-test-compiled: $(WITH)test compiled
-	site=$$(echo $(COMPILED)/lib/python*/site-packages); \
-	export PYTHONPATH=$(CURDIR)/tests/compiled_site:$$site:$$site/kraft/_bundled:$(CURDIR) HYPOTHESIS_PROFILE=quick; \
-	$(COMPILED)/bin/python -P -c 'import logstore.log as log; assert not log.__file__.endswith(".py")' && \
-	$(COMPILED)/bin/python -P -m pytest -p no:randomly --target=test --target=test-rest -n auto --dist=loadfile \
-		-W ignore::pytest.PytestAssertRewriteWarning -k 'not hypothesis and not _model.py' \
-		$(or $(ARGS),$(COMPILED_TESTS)) && \
-	$(COMPILED)/bin/kraft chaos sim --histories 10 --jobs 2
-	$(COMPILED)/bin/python -P .ci/installed/compiled.py
-	$(COMPILED)/bin/kraft chaos demo
 
 # The wheel in Windows' CPython. Needs Wine, MinGW's linker and micromamba.
 $(VENV)/.prepared-windows: $(WITH)pytest .ci/wine

@@ -1,14 +1,12 @@
-"""Compiles parts of the source with mypyc, while a wheel or an editable install is built.
+"""Compiles the record kernels with mypyc, while a wheel or an editable install is built.
 
-- By default, the hook compiles the record kernels. If it cannot, the install goes on without them. An
-  installer gives up if it cannot get a declared requirement, so the hook fetches mypyc itself.
-- With HATCH_BUILD_HOOKS_ENABLE=1, it also compiles the modules that `pyproject.toml` lists, and any failure
-  ends the build.
-- With HATCH_BUILD_NO_HOOKS=1, Hatch does not run the hook, and the wheel is pure Python.
+If the hook cannot compile them, the install goes on without their library. An installer gives up if it cannot
+get a declared requirement, so the hook fetches mypyc itself. With HATCH_BUILD_NO_HOOKS=1, Hatch does not run
+the hook, and the wheel is pure Python.
 
 `python hatch_build.py` compiles the kernels of the checkout, unless their library is current.
 
-The compiler works on a copy of the packages: a library beside its source would hide later changes.
+The compiler works on a copy of the kernels: a library beside its source would hide later changes.
 """
 
 import os
@@ -49,57 +47,26 @@ warn_unreachable = True
 Code that mypy takes for unreachable is not compiled, so such code must fail the build.
 """
 
-SERVER_LIBRARY = "kafkawire._compiled"
-"""All listed modules lie in one library. Each module gets a small file that loads the library."""
-
-SERVER_FOLDER = Path("kraft", "_compiled")
-"""Has the library and those files. `kraft/compiled.py` says who loads them."""
-
-SERVER_CONFIG = f"""{KERNELS_CONFIG}
-[mypy-kafkawire.*,logstore.*,metadata.*,replication.*,coordinator.*,kraft.server.*,kraft.process.*,msgspec.*]
-follow_imports = silent
-[mypy-cramjam.*,crc32c.*]
-follow_imports_for_stubs = True
-"""
-"""The compiler needs only the server's types. Reading the SDK and all libraries would add a minute."""
-
 
 class CompilingHook(BuildHookInterface):
-    """Adds the compiled modules to a wheel. An editable install gets its kernels in the checkout."""
-
-    def dependencies(self) -> list[str]:
-        """The packages without which the build must fail."""
-        return [*COMPILER, *self.config["typed-dependencies"]] if is_full_build() else []
+    """Adds the kernels' library to a wheel. An editable install gets the library in the checkout."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile."""
         self._work = tempfile.TemporaryDirectory(prefix="kraft-compiling-")
         if version == "editable":
-            if is_full_build():
-                sys.exit("An editable install cannot be the compiled build. Unset HATCH_BUILD_HOOKS_ENABLE.")
             compile_checkout()
             return
         copy = Path(self._work.name)
-        packages = self.build_config.packages
-        has_kernels = compile_kernels(copy) is not None
-        if is_full_build() and not (has_kernels and compile_server(copy, packages, self.config["modules"])):
-            sys.exit("The compiled build has failed. It needs a C compiler and Python's header files.")
-        if has_kernels:
-            for package in packages:
-                for library in (copy / package).rglob(LIBRARY_FILES):
-                    # Hatch applies the wheel's `sources` to this path, and so moves it into kraft/_bundled.
-                    build_data["force_include"][str(library)] = str(library.relative_to(copy))
+        folder = compile_kernels(copy)
+        if folder is not None:
+            for library in folder.glob(LIBRARY_FILES):
+                build_data["force_include"][str(library)] = str(library.relative_to(copy))
             build_data.update(infer_tag=True, pure_python=False)
 
     def finalize(self, *_: object) -> None:
         """Remove the copy."""
         self._work.cleanup()
-
-
-def is_full_build() -> bool:
-    """Whether the user has asked for the compiled build."""
-    switches = ("HATCH_BUILD_HOOKS_ENABLE", "HATCH_BUILD_HOOK_ENABLE_CUSTOM")
-    return any(os.environ.get(name) in ("1", "true") for name in switches)
 
 
 def may_have_compiler() -> bool:
@@ -168,10 +135,11 @@ def compile_kernels(copy: Path) -> Path | None:
     if not (all(is_installed(Requirement(line)) for line in COMPILER) or fetch_compiler(copy)):
         warn_uncompiled(f"{' and '.join(COMPILER)} cannot be installed")
         return None
-    copy_sources(KERNELS, copy)
+    built = shutil.ignore_patterns("__pycache__", "_compiled")
+    shutil.copytree(ROOT / KERNELS, copy / KERNELS, ignore=built)
     (copy / KERNELS.parent / "__init__.py").touch()
     modules = [str(KERNELS / file.name) for file in KERNEL_LIBRARY["kernel_sources"](copy / KERNELS)]
-    if not run_compiler(copy, KERNELS_CONFIG, KERNEL_LIBRARY["LIBRARY"], "2", modules):
+    if not run_compiler(copy, modules):
         warn_uncompiled("their build has failed")
         return None
     folder = KERNEL_LIBRARY["library_folder"](copy / KERNELS)
@@ -192,49 +160,27 @@ def kernels_load(copy: Path) -> bool:
     return subprocess.call([sys.executable, "-B", "-c", program], cwd=copy, env=variables) == 0
 
 
-def compile_server(copy: Path, packages: list[str], modules: list[str]) -> bool:
-    """Compile a copy of the frequent requests' modules. Returns whether that has worked."""
-    for package in packages:
-        copy_sources(Path(package), copy)
-    # A higher level has little to gain: six sevenths of a request's time pass outside this library.
-    if not run_compiler(copy, SERVER_CONFIG, SERVER_LIBRARY, "1", modules):
-        return False
-    (copy / SERVER_FOLDER).mkdir()
-    names = [module.removesuffix(".py").replace("/", ".") for module in modules]
-    for name in (*names, f"{SERVER_LIBRARY}__mypyc"):
-        library = copy / (name.replace(".", "/") + EXTENSION_SUFFIXES[0])
-        library.rename(copy / SERVER_FOLDER / (name + EXTENSION_SUFFIXES[0]))
-    return True
-
-
-def copy_sources(package: Path, copy: Path) -> None:
-    """Copy a package of the checkout without anything that was built from it."""
-    built = shutil.ignore_patterns("__pycache__", "_compiled")
-    shutil.copytree(ROOT / package, copy / package, ignore=built, dirs_exist_ok=True)
-
-
 def warn_uncompiled(reason: str) -> None:
     """Say why the kernels have no library."""
     print(f"warning: the record kernels will run uncompiled: {reason}", file=sys.stderr)
 
 
-def run_compiler(copy: Path, config: str, library: str, level: str, modules: list[str]) -> bool:
+def run_compiler(copy: Path, modules: list[str]) -> bool:
     """Run `compile_in_place` in a process of its own. Returns whether that has worked."""
-    (copy / "mypy.ini").write_text(config)
-    shutil.rmtree(copy / "build", ignore_errors=True)
-    command = [sys.executable, "-P", str(ROOT / "hatch_build.py"), library, level, *modules]
+    (copy / "mypy.ini").write_text(KERNELS_CONFIG)
+    command = [sys.executable, "-P", str(ROOT / "hatch_build.py"), *modules]
     search_path = filter(None, [str(copy / COMPILER_FOLDER), os.environ.get("PYTHONPATH")])
     return (
         subprocess.call(command, cwd=copy, env=os.environ | {"PYTHONPATH": os.pathsep.join(search_path)}) == 0
     )
 
 
-def compile_in_place(library: str, level: str, *modules: str) -> None:
-    """Compile these files of the working directory, at this level of optimisation."""
+def compile_in_place(*modules: str) -> None:
+    """Compile these files of the working directory into one library."""
     from mypyc.build import mypycify
     from setuptools import setup
 
-    extensions = mypycify(list(modules), opt_level=level, debug_level="0", group_name=library)
+    extensions = mypycify(list(modules), opt_level="2", debug_level="0", group_name=KERNEL_LIBRARY["LIBRARY"])
     for extension in extensions:  # a newer compiler's warning must not cost the user the library
         extension.extra_compile_args = [flag for flag in extension.extra_compile_args if flag != "-Werror"]
     arguments = ["--quiet", "build_ext", "--inplace", "--parallel", "2"]

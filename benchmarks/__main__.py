@@ -26,7 +26,6 @@ from kafkawire.kernels import IS_COMPILED
 
 MEASURED = (
     "small_requests",
-    "compiled",
     "processes",
     "acls",
     "validation",

@@ -64,11 +64,6 @@ TABLES = (
         },
     ),
     Table(
-        "The compiled build",
-        "compiled",
-        {"one node, pipelined single records, compiled": "one node: pipelined small requests"},
-    ),
-    Table(
         "Python clients",
         "clients",
         {

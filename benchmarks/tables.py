@@ -22,7 +22,6 @@ SUBJECTS = {
     "mirrors": "A mirror beside MirrorMaker 2",
     "queues": "Queues",
     "celery_tasks": "Celery beside Redis",
-    "compiled": "The compiled build",
     "transactions": "Transactions",
     "validation": "Validation of schema ids",
     "registry": "Schema registry",

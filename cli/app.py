@@ -14,7 +14,6 @@ from cli.frame.help import HelpedCommand, WrappingCommand
 from cli.frame.root import RootGroup
 from cli.takeover.commands import takeover_commands
 from cli.terminal.streams import current_terminal
-from kraft import compiled
 from kraft.version import __version__
 
 app = typer.Typer(
@@ -31,7 +30,7 @@ def _show_version(asked: bool) -> None:
         from kafkawire.kernels import IS_COMPILED
 
         terminal = current_terminal()
-        terminal.show([f"{__version__} (compiled)" if compiled.libraries() else __version__])
+        terminal.show([__version__])
         # Scripts read the version from stdout, so this line goes to stderr.
         remedy = "Install a C compiler and Python's header files, and then reinstall kraft-node."
         terminal.note("Record kernels: " + ("compiled." if IS_COMPILED else f"not compiled. {remedy}"))

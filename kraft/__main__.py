@@ -2,7 +2,7 @@
 
 In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `chaos` are siblings of
 `kraft`. In a wheel those names could collide with other distributions, so the packages ship inside
-`kraft/_bundled`. Only the node's own process puts that folder first on its path.
+`kraft/_bundled`. Each command puts that folder first on its path. Importing `kraft` does not.
 """
 
 import gc
@@ -10,7 +10,6 @@ import os
 import sys
 from pathlib import Path
 
-from kraft import compiled
 from kraft.system import CAN_FORK
 from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
 from kraft.system.terminals import set_up_streams
@@ -39,7 +38,6 @@ def main() -> None:
     find_server()
     set_up_streams()
     if sys.argv[1:2] == ["run"]:
-        compiled.load()
         from cli.plain_arguments import read_arguments
 
         options = read_arguments(sys.argv[2:])

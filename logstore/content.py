@@ -6,7 +6,6 @@ changes the files in an order that is recoverable after a crash at any point (do
 """
 
 import contextlib
-import weakref
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -115,8 +114,8 @@ class LogContent:
         """The size from which an append is worth a thread of its own."""
         self.queued_append_bytes = NEVER_LARGE
         """The size from which a thread writes an append."""
-        self.idle_waiters: weakref.ref[set[object]] | None = None
-        """The callers of `until_idle`. Only they hold the set, so it ends when their steps are abandoned."""
+        self.idle_waiters = 0
+        """The number of callers that wait in `until_idle`."""
         self.roll_failure: StorageError | None = None
         """The error of a queued roll, until a caller of `roll` gets that error."""
         self.snapshots = SnapshotFiles(storage, directory)
@@ -258,16 +257,12 @@ class LogContent:
 
     def until_idle(self) -> LogSteps[None]:
         """Wait until no change is queued, as long work must before it replaces files."""
-        waiters = self._waiters() or set()
-        waiter = object()
-        waiters.add(waiter)
-        self.idle_waiters = weakref.ref(waiters)
-        while (busy := self.changes.busy()) is not None:
-            yield busy
-        waiters.remove(waiter)
-
-    def _waiters(self) -> set[object] | None:
-        return None if self.idle_waiters is None else self.idle_waiters()
+        self.idle_waiters += 1
+        try:
+            while (busy := self.changes.busy()) is not None:
+                yield busy
+        finally:
+            self.idle_waiters -= 1
 
     def queues_append(self, size: int) -> bool:
         """Whether a thread writes an append of `size` bytes.
@@ -277,7 +272,7 @@ class LogContent:
         """
         if size < self.queued_append_bytes:
             return False
-        return not self._waiters() or self.changes.busy() is not None
+        return not self.idle_waiters or self.changes.busy() is not None
 
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:
@@ -441,10 +436,8 @@ class LogContent:
         entries = self.segments.active.entries
         if entries.unsaved:
             may_create_file = entries.may_lack_file
-            try:  # noqa: SIM105 - compiled code must not yield inside `with`
+            with contextlib.suppress(StorageFullError):
                 yield from self.changes.in_thread(self._entries_writer(), is_small_append=True)
-            except StorageFullError:
-                pass
             self.durability.note_written(entries.path)  # a sync may have come between
             self.durability.names_changed |= may_create_file
 

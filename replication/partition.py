@@ -12,7 +12,6 @@ from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
-from mypy_extensions import mypyc_attr
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD
@@ -56,7 +55,6 @@ class ClientRead(NamedTuple):
     """The end of the last epoch that the log shares with a consumer that has read truncated records."""
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)  # the simulations watch replicas through a subclass
 class LocalReplica:
     """A replica on this broker. `key` is (topic id, partition index)."""
 

@@ -13,7 +13,6 @@ from chaos.bucket.faults import BucketFaults
 from chaos.bucket.ledger import PartitionLedger
 from chaos.bucket.world import World
 from chaos.cluster.checks.invariants import ViolationError
-from chaos.cluster.checks.watching import WATCHABLE_REPLICAS
 from chaos.cluster.machines.nodes import NodeProcess
 from chaos.judge.history import Event
 from chaos.simulation.planting import replaced
@@ -176,7 +175,7 @@ def watching(clusters: Sequence[JudgedCluster]) -> AbstractContextManager[None]:
 
     observers = {"_set_role": JudgedCluster.elected, "_set_high_watermark": JudgedCluster.committed}
     wrapped = [(LocalReplica, name, observed(name, observer)) for name, observer in observers.items()]
-    return replaced([WATCHABLE_REPLICAS, *wrapped])
+    return replaced(wrapped)
 
 
 def _raise(error: ViolationError) -> None:

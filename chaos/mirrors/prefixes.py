@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.checks.known_logs import KnownBatch
-from chaos.cluster.checks.watching import WATCHABLE_REPLICAS
 from chaos.mirrors.ledger import Branch, batches_of
 from chaos.mirrors.sides import Side
 from chaos.simulation.planting import replaced
@@ -51,7 +50,7 @@ class PrefixWatch:
         wrapped = [
             (LocalReplica, name, self._observed(name, observer)) for name, observer in observers.items()
         ]
-        return replaced([WATCHABLE_REPLICAS, *wrapped])
+        return replaced(wrapped)
 
     def _observed(self, name: str, observe: Callable[..., object]) -> Callable[..., Any]:
         method = getattr(LocalReplica, name)

@@ -9,7 +9,6 @@ from importlib import import_module
 from typing import Final
 
 from cli.image.init_process import fork_below_init
-from kraft import compiled
 from kraft.process.complaints import complain
 from kraft.system import posix
 from kraft.system.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
@@ -91,7 +90,6 @@ def main(argv: Sequence[str]) -> int:
     posix.signal.pthread_sigmask(posix.signal.SIG_UNBLOCK, {signal.SIGTERM})  # see the launcher in `layout`
     if is_node:
         fork_below_init()
-        compiled.load()
     if name in TOOLS:
         return int(import_module(f"cli.image.tools.{TOOLS[name]}").main(arguments))
     if name in REPLACED_TOOLS:

@@ -14,7 +14,6 @@ import socket
 import sys
 from collections.abc import Callable
 
-from kraft import compiled
 from kraft.__main__ import find_server, main
 from kraft.launch.forking import NO_SYNCS
 from kraft.system import posix
@@ -28,7 +27,6 @@ def _load_node() -> None:
     refuse_huge_pages()  # each node would copy the shared heap into its own huge pages
     gc.disable()  # until the end of `import_node`
     find_server()
-    compiled.load()
     import cli.run  # noqa: F401
     from cli.node_import import import_node
 

@@ -29,7 +29,7 @@ from logstore.truncation import reset
 SYNCED_BYTES: Final = 64 << 20
 """Bytes between syncs, which bound the dirty pages."""
 BATCHES_PER_APPEND: Final = 500
-"""Compiled code keeps the GIL throughout an append."""
+"""Bounds the work of one append."""
 _LONGEST_PLACEHOLDER: Final = 1 << 30
 
 

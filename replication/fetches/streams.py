@@ -24,7 +24,7 @@ from replication.fetches.backlog_window import BacklogWindow
 from replication.fetches.fetch_messages import MAX_REPLIES, NEW_SESSION, ReplicaFetchReply, StreamFetch
 from replication.fetches.sessions import Lookup, ReplicaSession, ReplicaSessions
 
-REPLY_BYTES = 1 << 20  # not Final: a simulation lowers it, also in the compiled build
+REPLY_BYTES = 1 << 20  # not Final: a simulation lowers it
 """Bytes of records in one reply. Larger replies cost more CPU for each byte, and block the event loop."""
 RESTING_WAIT: Final = 20.0
 """Seconds between the fetches of an idle follower in a large cluster."""

@@ -31,7 +31,7 @@ Machine: two cores, kraft-node 1.2.3.
 | figure | build | kraft-node | aiokafka | ratio | kafka-python | ratio |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |
 | produce | plain | 1,000 records/s | 100 records/s | 10 |  |  |
-| consume | compiled | 7,000 records/s |  |  | 3,500 records/s | 2 |
+| consume | default | 7,000 records/s |  |  | 3,500 records/s | 2 |
 
 ### Transactions
 
@@ -49,7 +49,7 @@ FIGURES = [
         "records/s",
         beside=(Other("kafka-python", 3500),),
         benchmark="clients",
-        build="compiled",
+        build="default",
     ),
     Figure("leader killed", 0.2, "s", benchmark="restore"),
 ]

@@ -23,7 +23,6 @@ from logstore.producers.producers import ProducerState, ProducerStates
 from logstore.producers.replay import replay_range
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.steps import run
-from tests.builds import needs_source_of
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -369,7 +368,6 @@ def test_every_replica_names_the_timestamp_of_a_producers_last_batch(
     assert log.last_timestamp_of(state) == NOW_MS - 700
 
 
-@needs_source_of(producers_module)
 def test_a_check_for_expiry_costs_no_more_with_more_idle_producers() -> None:
     class Counted(ProducerState):
         looks = 0
@@ -400,7 +398,6 @@ def test_a_replay_applies_exactly_the_batches_of_its_range(open_log: OpenLog, st
     assert sorted(state.producer_id for state in states) == list(range(start, end))
 
 
-@needs_source_of(producers_module)
 def test_a_spared_producer_that_has_written_since_is_not_forgotten(
     open_log: OpenLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -29,14 +29,12 @@ from kraft.server.broker.coordination import host
 from kraft.server.broker.disks import stalls
 from kraft.server.broker.handlers.records import fetch, produce
 from kraft.server.stepping import scheduler
-from tests.builds import needs_source_of
 from tests.own_nodes import OwnNodes
 from tests.waiting import until
 
 pytestmark = [
     pytest.mark.skipif(not IS_COMPILED, reason="uncompiled kernels run as bytecode"),
     pytest.mark.skipif(sys.version_info[:2] != (3, 14), reason="each Python has other bytecodes"),
-    needs_source_of(produce),
 ]
 
 REPEATS = 30

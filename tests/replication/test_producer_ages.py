@@ -11,11 +11,8 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
 from logstore.producers import producers
 from logstore.producers.expiry import GRACE_MS
-from tests.builds import needs_source_of
 from tests.replication.conftest import WALL_MS, Bench
 from tests.replication.test_mirrored_partitions import Mirrored
-
-pytestmark = needs_source_of(producers)
 
 DAY_MS = 86_400_000
 LAST_WEEK = WALL_MS - 7 * DAY_MS

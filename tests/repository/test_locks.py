@@ -60,3 +60,10 @@ def test_no_bound_admits_a_major_version_that_no_test_has_run(wanted: Requiremen
     bounds = [Version(each.version) for each in wanted.specifier if each.operator == "<"]
     is_bounded = any(bound <= Version(str(tested.major + 1)) for bound in bounds)
     assert is_bounded or wanted.name in WITHOUT_MAJOR_VERSIONS, f"the tests run {tested}"
+
+
+def test_users_compile_the_kernels_with_the_versions_that_are_tested() -> None:
+    hook = PYPROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["custom"]
+    locked = {pin.name: exact.version for pin in pins("requirements.lock") for exact in pin.specifier}
+    for wanted in map(Requirement, hook["compiler"]):
+        assert locked[wanted.name] in wanted.specifier

@@ -138,10 +138,11 @@ def test_a_compiler_for_another_platform_gives_a_pure_wheel(tmp_path: Path) -> N
     assert list(tmp_path.glob("*-py3-none-any.whl"))
 
 
-def test_the_compiled_build_fails_without_a_compiler(tmp_path: Path) -> None:
+def test_the_variable_that_enables_all_hooks_changes_nothing(wheel: Path, tmp_path: Path) -> None:
     command = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path)
-    done = run(*UNCOMPILED, "HATCH_BUILD_HOOKS_ENABLE=1", *command, cwd=ROOT, expect=1)
-    assert "needs a C compiler" in done.stderr
+    run(*UNCOMPILED, "HATCH_BUILD_HOOKS_ENABLE=1", *command, cwd=ROOT)
+    with zipfile.ZipFile(wheel) as usual, zipfile.ZipFile(tmp_path / wheel.name) as enabled:
+        assert enabled.namelist() == usual.namelist()
 
 
 def test_the_wheel_runs_dev_beside_an_application(installed: Path, application: Path) -> None:

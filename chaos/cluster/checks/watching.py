@@ -10,9 +10,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from chaos.cluster.checks.invariants import ReplicationInvariants, ViolationError
-from chaos.simulation.planting import Replacement, replaced
 from kafkawire.errors import ErrorCode, KafkaError
-from replication import replicas
 from replication.leader import LeaderRole
 from replication.partition import ClientRead, LocalReplica
 from replication.waiting import DelayedProduce
@@ -39,13 +37,6 @@ WATCHED = (
     "read",
     "await_commit",
 )
-
-
-class _WatchableReplica(LocalReplica):
-    """Compiled code calls the methods of a plain `LocalReplica` directly, and would bypass the wrappers."""
-
-
-WATCHABLE_REPLICAS: Replacement = (replicas, "LocalReplica", _WatchableReplica)
 
 
 class _CheckedWaiter(NamedTuple):
@@ -93,8 +84,7 @@ class Watch:
         for name, watch in others:
             setattr(LocalReplica, name, watch(getattr(LocalReplica, name)))
         try:
-            with replaced([WATCHABLE_REPLICAS]):
-                yield
+            yield
         finally:
             for name, method in originals.items():
                 setattr(LocalReplica, name, method)
