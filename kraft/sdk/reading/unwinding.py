@@ -4,7 +4,9 @@
   before `sys.exception()` shows anything. But `break` and `return` have an instruction of their own.
 - Whether an exception is in a `finally` clause or in an `except` clause. Only `except` tests or drops it.
 
-Both are read from CPython's bytecode. Bytecode that is not recognised is no `break`, and no `finally`.
+Both are read from CPython's bytecode, which each release changes. A wrong answer could commit a record that
+the program has not handled. So on a Python that the tests do not cover, no frame is read, and each function
+gives the answer with which a record is read again.
 """
 
 import dis
@@ -14,6 +16,9 @@ from functools import lru_cache
 from types import CodeType, FrameType
 from typing import Any, Final
 
+TESTED_PYTHONS: Final = ((3, 14), (3, 15))
+READS_FRAMES: Final = sys.implementation.name == "cpython" and sys.version_info[:2] in TESTED_PYTHONS
+
 _LOOP_HEADS: Final = (("GET_ITER", "FOR_ITER"), ("GET_AITER", "GET_ANEXT"))
 _BREAKS: Final = frozenset({"POP_TOP", "POP_ITER"})
 """The instructions at which a loop releases its iterator after `break` or `return`."""
@@ -22,7 +27,9 @@ _FILLERS: Final = frozenset({"CACHE", "EXTENDED_ARG", "NOP"})
 
 
 def begins_loop(frame: FrameType) -> bool:
-    """Whether the frame is asking for the iterator of its `for` statement."""
+    """Whether the frame is asking for the iterator of its `for` statement. If in doubt, it is not."""
+    if not READS_FRAMES:
+        return False
     code = frame.f_code
     position = frame.f_lasti
     return _at(code, position) in _LOOP_HEADS and not _is_in_comprehension(code, position)
@@ -49,14 +56,22 @@ class WatchedLoop:
 def caller_state() -> tuple[object, ...]:
     """A value that stays equal while the caller's caller is at one place, and no new exception passes there.
 
-    An exception that is under way shows in the references to the frame, since its traceback has some.
+    An exception that is under way shows in the references to the frame, since its traceback has some. If in
+    doubt, the value equals no other value.
     """
+    if not READS_FRAMES:
+        return (object(),)
     frame = sys._getframe(1).f_back
     return () if frame is None else (id(frame), frame.f_code, frame.f_lasti, sys.getrefcount(frame))
 
 
 def is_in_finally(error: BaseException) -> bool:
-    """Whether the exception that is being handled is in a `finally` clause, and so will be raised on."""
+    """Whether the exception that is being handled is in a `finally` clause, and so will be raised on.
+
+    If in doubt, it is.
+    """
+    if not READS_FRAMES:
+        return True
     if error.__traceback__ is None:
         return False
     frame = error.__traceback__.tb_frame  # a traceback begins at the frame that its exception has reached

@@ -11,6 +11,7 @@ from itertools import islice
 import pytest
 
 import kraft
+from kraft.sdk.reading import unwinding
 from tests.sdk.flows.stored import values
 from tests.sdk.reading.steps import Numbers, stored, take
 from tests.waiting import PATIENCE, eventually
@@ -392,6 +393,44 @@ async def test_a_commit_in_finally_drops_half_of_an_output(numbers: Numbers, led
     assert (await values(ledger), await stored(numbers)) == ([0, 10], 1)
 
 
+# -- a Python that the tests do not cover -------------------------------------------------------------
+
+
+@pytest.fixture
+def untested_python(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unwinding, "READS_FRAMES", False)
+
+
+@each_loop
+@pytest.mark.usefixtures("untested_python")
+@pytest.mark.parametrize(
+    ("ending", "committed"), [("break", 2), ("raise", 2), ("skip", 2), ("commit, break", 3)]
+)
+async def test_an_untested_python_repeats_the_last_record(numbers: Numbers, way, ending, committed) -> None:
+    async with opened(numbers, way) as source:
+        try:
+            async for item in items_of(source, way):
+                if offset_of(item) < 2:
+                    continue
+                if ending == "commit, break":
+                    await (item if way == "process" else source).commit()
+                if ending.endswith("break"):
+                    break
+                fail()
+        except LookupError:
+            if ending == "skip":
+                await (item if way == "process" else source).commit()
+    assert await stored(numbers) == committed
+
+
+@pytest.mark.usefixtures("untested_python")
+async def test_an_untested_python_commits_a_job_that_has_reached_its_end(numbers: Numbers) -> None:
+    async with numbers.read(group=numbers.name, until_end=True) as records:
+        async for record in records:
+            last = record.offset
+    assert await stored(numbers) == last + 1
+
+
 # -- threads ------------------------------------------------------------------------------------------
 
 
@@ -603,3 +642,10 @@ def test_a_commit_ends_the_warnings_of_a_wrapped_loop(blocking, caplog) -> None:
                 if commits:
                     records.commit()
         assert caplog.text.count("call commit()") == (0 if commits else 2)
+
+
+@pytest.mark.usefixtures("untested_python")
+def test_an_untested_python_repeats_the_last_record_of_a_used_up_wrapper(blocking) -> None:
+    with blocking.read(group=blocking.name) as records:
+        parts = [[record.value for record in islice(records, 3)] for _ in range(2)]
+    assert parts == [[0, 1, 2], [2, 3, 4]]

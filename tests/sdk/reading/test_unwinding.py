@@ -1,16 +1,19 @@
 """The bytecode of this Python version tells `break` from an exception, and `finally` from `except`."""
 
 import asyncio
+import re
 import sys
+import tomllib
 from contextlib import nullcontext, suppress
 from itertools import islice
+from pathlib import Path
 from textwrap import indent
 
 import pytest
 
 from kraft.sdk.reading.holders import current_holder
 from kraft.sdk.reading.loops import LoopEndings, watched
-from kraft.sdk.reading.unwinding import is_in_finally
+from kraft.sdk.reading.unwinding import TESTED_PYTHONS, is_in_finally
 
 RUNS = 20
 """Enough calls for the interpreter to specialise the code."""
@@ -60,6 +63,12 @@ async def results_of(body: str) -> list:
         with suppress(LookupError):
             await names["run"]()
     return items.failures
+
+
+def test_frames_are_read_on_the_pythons_that_the_release_check_runs() -> None:
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    minors = re.findall(r"Python :: 3\.(\d+)", "\n".join(project["classifiers"]))
+    assert tuple((3, int(minor)) for minor in minors) == TESTED_PYTHONS
 
 
 @pytest.mark.parametrize("loop", ["for", "async for"])
