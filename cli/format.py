@@ -17,7 +17,7 @@ from cli.kafka_data import has_kafka_logs, refuse_kafka_data
 from cli.run import RunOptions, gather_config
 from cli.terminal.streams import current_terminal
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, keys_of
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.credentials.initial_users import InitialUser, check_credential, initial_user, write_initial_users
 from kraft.process.complaints import complain
 from kraft.server.config import ConfigError, NodeConfig
@@ -139,7 +139,10 @@ def _entries(options: FormatOptions) -> Iterator[tuple[str, str]]:
         data = sys.stdin.buffer.read(_MAX_INPUT + 1)
         if len(data) > _MAX_INPUT:
             raise ConfigError(f"{name}: has more than 1 MiB. Give one line for each user.")
-        text = decode_text(data)
+        try:
+            text = decode_text(data)
+        except NotTextError as error:
+            raise ConfigError(f"cannot read {name}: {error}. Save it as UTF-8.") from None
     else:
         text = read_text(name)
     lines = enumerate((each.strip() for each in re.split(r"\r\n?|\n", text)), 1)

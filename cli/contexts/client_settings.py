@@ -1,12 +1,13 @@
 """Reads the settings of other Kafka clients, and gives each setting one name."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from kafkawire.codec.properties import decode_text
-from kraft.admin.operations.errors import translated
+from kafkawire.codec.properties import decode_properties
+from kafkawire.codec.text_files import NotTextError, decode_text
+from kraft.admin.operations.errors import invalid, translated
 from kraft.admin.operations.target import REGISTRY_AUTHORITY, REGISTRY_KEYS, REGISTRY_LOGIN, REGISTRY_URL
 from kraft.admin.operations.tokens import ENDPOINT, SYNONYMS, TOKEN_COMMAND
 from kraft.client.setting_files import read_setting_file
@@ -45,10 +46,19 @@ def canonical(settings: Mapping[str, object]) -> dict[str, str]:
     return renamed
 
 
-def read_text(path: Path) -> str:
-    """A file's text in any usual encoding and line ending. Raises OperationError."""
+def read_text(path: Path, decode: Callable[[bytes], str] = decode_text) -> str:
+    """A file's text, with the line ends of Unix. Raises OperationError."""
     with translated():
-        return re.sub(r"\r\n?", "\n", decode_text(read_setting_file(path)))
+        data = read_setting_file(path)
+    try:
+        return re.sub(r"\r\n?", "\n", decode(data))
+    except NotTextError as error:
+        raise invalid(f"cannot read {path}: {error}", "Save it as UTF-8.") from None
+
+
+def read_properties_text(path: Path) -> str:
+    """The text of a properties file, which may also be in Latin-1. Raises OperationError."""
+    return read_text(path, decode_properties)
 
 
 def parse_client_file(text: str, path: Path) -> dict[str, str]:

@@ -6,7 +6,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cli.contexts.client_settings import ADDRESS, of_connections, parse_client_file, read_text
+from cli.contexts.client_settings import (
+    ADDRESS,
+    of_connections,
+    parse_client_file,
+    read_properties_text,
+    read_text,
+)
 from cli.contexts.kafkactl_contexts import read_kafkactl_contexts
 from cli.contexts.rpk_profiles import read_rpk_profiles
 from cli.contexts.store import ClusterContext, config_home
@@ -64,11 +70,11 @@ def usual_files() -> list[Path]:
 
 def import_file(path: Path, name: str | None, overrides: Mapping[str, str]) -> ImportedContexts:
     """Read the file of another tool. A context without a name is named after the file."""
-    text = read_text(path)
+    text = read_properties_text(path)
     if _OF_KAFKACTL.search(text):
-        profiles = read_kafkactl_contexts(text)
+        profiles = read_kafkactl_contexts(read_text(path))
     elif path.suffix.lower() in (".yaml", ".yml") or _OF_RPK.search(text):
-        profiles = read_rpk_profiles(text)
+        profiles = read_rpk_profiles(read_text(path))
     else:
         profiles = [("", parse_client_file(text, path))]
     if name is not None and len(profiles) > 1:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from kafkawire.codec.text_files import decode_ascii_format
 from kraft.server.config import ConfigError
 from kraft.server.config.files import read_text
 from kraft.server.config.sources import IMAGE_ROOT
@@ -34,7 +35,7 @@ def start_environment(arguments: Sequence[str], environment: Mapping[str, str]) 
         assigned[found[1]] = found[2]
     root = Path(environment.get(IMAGE_ROOT, "/"))
     for script in (root / each for each in SOURCED_SCRIPTS):
-        if script.exists() and read_text(str(script)) != EMPTY_SCRIPT:
+        if script.exists() and read_text(str(script), decode_ascii_format) != EMPTY_SCRIPT:
             environment = _sourced(script, {**environment, **assigned})
     return {**environment, **assigned}
 

@@ -7,6 +7,7 @@ nothing about the user's node, and the variables stay in force beside such a fil
 from pathlib import Path
 from typing import Final
 
+from kafkawire.codec.properties import decode_properties
 from kraft.server.config import Setting
 from kraft.server.config.files import parse_properties, read_text
 
@@ -59,11 +60,11 @@ STOCK_FILES: Final = {
 
 def is_unedited(file: Path) -> bool:
     """Whether a file is a node's stock file as the image ships it. Raises ConfigError."""
-    return file.exists() and read_text(str(file)) in (_SERVER, _STATIC_SERVER)
+    return file.exists() and read_text(str(file), decode_properties) in (_SERVER, _STATIC_SERVER)
 
 
 def edited_settings(file: Path) -> dict[str, Setting]:
     """The settings of a file, without the lines that it has from a stock file. Raises ConfigError."""
-    text = read_text(str(file))
+    text = read_text(str(file), decode_properties)
     stock_lines = {*_SERVER.splitlines(), *_STATIC_SERVER.splitlines()} if _HEADING in text else set()
     return parse_properties("\n".join("" if it in stock_lines else it for it in text.split("\n")), str(file))

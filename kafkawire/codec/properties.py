@@ -4,13 +4,18 @@ import codecs
 import re
 from collections.abc import Iterator
 
+from kafkawire.codec.text_files import WIDE_ENCODINGS, decode_ascii_format, encoding_of
+
 _ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
-def decode_text(data: bytes) -> str:
-    """Decode line by line, so that a Latin-1 comment does not garble a UTF-8 value."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes UTF-16
-        return data.decode("utf-16", "replace")
+def decode_properties(data: bytes) -> str:
+    """The text of a properties file. A line that is not UTF-8 is Latin-1, as Java's format defines.
+
+    Each line is decoded by itself, so that a comment in Latin-1 does not garble a value in UTF-8.
+    """
+    if encoding_of(data) in WIDE_ENCODINGS:
+        return decode_ascii_format(data)
     return "".join(map(_decode_line, data.splitlines(keepends=True)))
 
 

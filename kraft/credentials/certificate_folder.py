@@ -23,7 +23,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import decode_ascii_format
 from kraft.credentials.certificates import (
     CLOCK_SKEW,
     CertifiedKey,
@@ -306,7 +306,7 @@ def _read_pem(*paths: Path) -> bytes:
     texts = []
     for path in paths:
         with path.open("rb") as file:
-            texts.append(decode_text(file.read(_MAX_FILE_BYTES)))
+            texts.append(decode_ascii_format(file.read(_MAX_FILE_BYTES)))
     return "\n".join(texts).encode()
 
 

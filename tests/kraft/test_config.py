@@ -429,7 +429,14 @@ def test_files(tmp_path: Path) -> None:
     assert read_file(str(tmp_path / "a.properties"))["node.id"].text == "2"
     assert read_file(str(tmp_path / "marked.properties"))["node.id"].text == "3"
     assert read_file(str(tmp_path / "marked.toml"))["node.id"].text == "4"
-    for name, message in [("binary", "not a text file"), ("large", "at most"), ("none", "No such file")]:
+    (tmp_path / "latin.toml").write_text("# Größe", encoding="latin-1")
+    refusals = {
+        "binary": "not a text file",
+        "latin.toml": "UTF-8",
+        "large": "at most",
+        "none": "No such file",
+    }
+    for name, message in refusals.items():
         with pytest.raises(ConfigError, match=message):
             read_file(str(tmp_path / name))
 

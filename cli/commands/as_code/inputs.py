@@ -7,9 +7,15 @@ from typing import Annotated, BinaryIO, Final
 
 import typer
 
-from cli.contexts.client_settings import ADDRESS, of_connections, parse_client_file, read_text
+from cli.contexts.client_settings import (
+    ADDRESS,
+    of_connections,
+    parse_client_file,
+    read_properties_text,
+    read_text,
+)
 from cli.terminal.streams import Terminal
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.as_code.entries import at
 from kraft.admin.operations.as_code.files import read_inventory
@@ -68,7 +74,10 @@ def _decoded(file: BinaryIO, name: str) -> str:
         raise invalid(
             f"{name} is larger than {MAX_FILE_BYTES >> 20} MiB", "Check the path, or split the file."
         )
-    return decode_text(data)
+    try:
+        return decode_text(data)
+    except NotTextError as error:
+        raise invalid(f"cannot read {name}: {error}", "Save it as UTF-8.") from None
 
 
 def password_of(user: Resource) -> str:
@@ -94,7 +103,7 @@ async def source_of(mirror: Resource) -> MirrorSource:
     settings = {}
     with at(login.place if login else mirror.place):
         if login is not None:
-            settings = of_connections(parse_client_file(read_text(_path(login)), _path(login)))
+            settings = of_connections(parse_client_file(read_properties_text(_path(login)), _path(login)))
         return await mirror_source(Target(settings | {ADDRESS: mirror.values[SOURCE]}))
 
 

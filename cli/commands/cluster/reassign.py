@@ -15,7 +15,7 @@ from cli.frame.completion import complete_brokers
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.documents import as_json
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.elections import ElectionPlan, apply_elections, plan_elections
 from kraft.admin.operations.cluster.log_dir_changes import plan_homes
@@ -318,7 +318,12 @@ async def _show(session: Invocation, plan: ReassignmentPlan, rate: int | None) -
 
 
 def _read(session: Invocation, file: Path) -> str:
-    return session.terminal.stdin.read() if file == Path("-") else decode_text(file.read_bytes())
+    if file == Path("-"):
+        return session.terminal.stdin.read()
+    try:
+        return decode_text(file.read_bytes())
+    except NotTextError as error:
+        raise invalid(f"cannot read {file}: {error}", "Save it as UTF-8.") from None
 
 
 def _write(file: Path, document: PlanFile) -> None:

@@ -1,7 +1,5 @@
 """`kraft sql`: queries over topics."""
 
-import codecs
-from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -11,6 +9,7 @@ from cli.commands.iceberg.sql_output import ResultFormat, ResultOutput
 from cli.commands.iceberg.sql_prompt import run_prompt
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.iceberg.sql import DEFAULT_WAIT, require_libraries, run_query
 from kraft.admin.operations.units import parse_duration_ms
@@ -96,9 +95,7 @@ def _script(session: Invocation, file: Path | None) -> str:
         data = file.read_bytes()
     else:
         data = stdin.buffer.read() if hasattr(stdin, "buffer") else stdin.read().encode()
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes text
-    with suppress(UnicodeDecodeError):
-        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
-        if "\0" not in text:  # DuckDB would ignore the rest
-            return text.replace("\r\n", "\n")
-    raise invalid("the script is neither UTF-8 nor UTF-16 with a byte order mark", "Save it as UTF-8.")
+    try:
+        return decode_text(data).replace("\r\n", "\n")
+    except NotTextError as error:
+        raise invalid(f"cannot read the script: {error}", "Save it as UTF-8.") from None

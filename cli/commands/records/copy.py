@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cli.commands.records import options
 from cli.commands.records.options import decoding_of, filter_of, refuse_empty
-from cli.contexts.client_settings import parse_client_file, read_text
+from cli.contexts.client_settings import parse_client_file, read_properties_text
 from cli.frame.completion import complete_contexts, complete_groups, complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
@@ -180,7 +180,7 @@ def _check_flags(
 def _compression(name: str | None, file: Path | None, receiver: Invocation) -> Compression | None:
     """The codec of --compression, or else of --to-config, or else of the receiving context."""
     if name is None and file:
-        name = parse_client_file(read_text(file), file).get("compression.type")
+        name = parse_client_file(read_properties_text(file), file).get("compression.type")
     if name is None:
         is_set = "compression_type" in receiver.target.client.runtime.settings
         return writing_options(receiver.target).compression if is_set else None

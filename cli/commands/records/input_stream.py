@@ -8,18 +8,15 @@ from contextlib import suppress
 from io import BufferedIOBase
 from typing import Final
 
+from kafkawire.codec.text_files import WIDE_ENCODINGS, encoding_of
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.units import format_size
 from kraft.system.loops import read_available
 
 MAX_LINE: Final = 128 * 1024 * 1024
 _CHUNK: Final = 64 * 1024
-_MARKS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
+_LONGEST_MARK: Final = 4
+"""The bytes of UTF-32's byte order mark."""
 _END_OF_FILE: Final = b"\x1a"
 """The last byte of a file from the `copy` command of Windows."""
 
@@ -95,10 +92,12 @@ class LineSplitter:
         if self._head is not None:
             data = self._head + chunk
             self._head = data
-            if chunk and any(mark.startswith(data) for mark in _MARKS):
+            # No mark has a line feed, so a short first line need not wait.
+            if chunk and len(data) < _LONGEST_MARK and b"\n" not in data:
                 return b""
             self._head = None
-            if encoding := next((name for mark, name in _MARKS.items() if data.startswith(mark)), None):
+            encoding = encoding_of(data)
+            if encoding in WIDE_ENCODINGS:
                 self._decoder = codecs.getincrementaldecoder(encoding)()
         try:
             return data if self._decoder is None else self._decoder.decode(data, not chunk).encode()

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 
 from cli.dev.compose.file.container_files import absence, content_of
 from cli.dev.compose.file.service import Service
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.properties import decode_properties
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.client.security.jaas import LoginModule, format_modules, parse_sections
 from kraft.server.config.files import parse_properties
 from kraft.server.config.values import parse_items
@@ -17,14 +18,19 @@ def registry_users(service: Service, variables: Mapping[str, str]) -> str:
     if not (paths := re.findall(r"""-Djava\.security\.auth\.login\.config==?["']?([^\s"']+)""", options)):
         raise ValueError("SCHEMA_REGISTRY_OPTS names no JAAS file.")
     realm = variables.get("SCHEMA_REGISTRY_AUTHENTICATION_REALM", "")
-    modules = parse_sections(_text_of(service, paths[-1])).get(realm, [])
+    try:
+        jaas = decode_text(_content(service, paths[-1]))
+    except NotTextError as error:
+        raise ValueError(f"cannot read {paths[-1]}: {error}. Save it as UTF-8.") from None
+    modules = parse_sections(jaas).get(realm, [])
     if [each.name for each in modules] != ["PropertyFileLoginModule"] or "file" not in modules[0].options:
         raise ValueError(
             f"the section {realm} of {paths[-1]} is not one PropertyFileLoginModule with a file."
         )
     allowed = set(parse_items(variables.get("SCHEMA_REGISTRY_AUTHENTICATION_ROLES", "*")))
     users = {}
-    for name, line in parse_properties(_text_of(service, modules[0].options["file"]), "").items():
+    logins = decode_properties(_content(service, modules[0].options["file"]))
+    for name, line in parse_properties(logins, "").items():
         password, *roles = (each.strip() for each in line.text.split(","))
         # As in Jetty, `**` is any user, and `*` any role that the server defines, of which it has none.
         if "**" in allowed or (allowed - {"*"}) & set(roles):
@@ -34,10 +40,10 @@ def registry_users(service: Service, variables: Mapping[str, str]) -> str:
     return format_modules([LoginModule("PlainLoginModule", users)])
 
 
-def _text_of(service: Service, path: str) -> str:
+def _content(service: Service, path: str) -> bytes:
     if (content := content_of(service, path)) is None:
         raise ValueError(absence(service, path))
-    return decode_text(content)
+    return content
 
 
 def _usable(password: str, user: str) -> str:

@@ -11,7 +11,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final, NoReturn
 
-from cli.contexts.client_settings import ADDRESS, canonical, of_connections, parse_client_file, read_text
+from cli.contexts.client_settings import (
+    ADDRESS,
+    canonical,
+    of_connections,
+    parse_client_file,
+    read_properties_text,
+    read_text,
+)
 from cli.frame.connection import checked_address
 from cli.output import discard_output
 from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, explain_failure, invalid
@@ -100,7 +107,7 @@ def is_given(options: argparse.Namespace, name: str) -> bool:
 
 def properties(texts: Iterable[str] | None, file: str | None = None) -> dict[str, str]:
     """The values of a properties file, and of a repeated `KEY=VALUE` flag. Raises OperationError."""
-    of_file = parse_properties(read_text(Path(file)), Path(file)) if file else {}
+    of_file = parse_properties(read_properties_text(Path(file)), Path(file)) if file else {}
     values = {key: str(text) for key, text in of_file.items()}
     for text in texts or ():
         key, equals, value = text.partition("=")
@@ -121,7 +128,7 @@ def topic_pattern(text: str) -> re.Pattern[str]:
 def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None = None) -> dict[str, str]:
     """All settings of --command-config and of `given`, with the address. Raises OperationError."""
     file = options.command_config and Path(options.command_config)
-    settings = (parse_client_file(read_text(file), file) if file else {}) | canonical(given or {})
+    settings = (parse_client_file(read_properties_text(file), file) if file else {}) | canonical(given or {})
     has_login = settings.keys() & {"sasl.jaas.config", "sasl.username"}
     if "SASL" in settings.get("security.protocol", "").upper():
         _use_kerberos_of_java()

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import decode_ascii_format
 from kafkawire.private.mirrors import TokenIssuer
 from kraft.admin.operations.errors import invalid
 from kraft.client.errors import SecurityError, SettingsError
@@ -206,8 +206,7 @@ async def _run_command(words: list[str], timeout: float) -> str:
 
 
 def _token_in(data: bytes, origin: str) -> str:
-    with suppress(UnicodeError):
-        token = decode_text(data).strip()
-        if re.fullmatch(r"[!-~]{1,100000}", token):
-            return token
+    token = decode_ascii_format(data).strip()
+    if re.fullmatch(r"[!-~]{1,100000}", token):
+        return token
     raise SecurityError(f"{origin} is not a token. It must contain the token and nothing else.")

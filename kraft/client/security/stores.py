@@ -1,11 +1,11 @@
 """Turns key stores and trust stores into PEM text. A file's content tells its format: PEM, PKCS12 or JKS."""
 
 import base64
-import codecs
 import re
 import warnings
 from typing import TYPE_CHECKING, Final
 
+from kafkawire.codec.text_files import decode_ascii_format
 from kraft.client.errors import SettingsError
 from kraft.client.security import jks
 
@@ -71,8 +71,7 @@ def _pem(label: str, der: bytes) -> str:
 
 def _text_of(data: bytes, name: str) -> str | None:
     """The text of a PEM file; None for a file that may be PKCS12."""
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes text
-    text = data.decode("utf-16" if is_utf16 else "latin-1", "replace")
+    text = decode_ascii_format(data)
     if "-----BEGIN " in text:
         if len(re.findall(r"(?m)^\W*-----BEGIN ", text)) > len(pem_blocks(text)):
             raise SettingsError(f"cannot read {name}: a PEM block has no end. Copy the whole file.")

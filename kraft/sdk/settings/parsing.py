@@ -8,7 +8,7 @@ from typing import Literal, cast, get_args, get_origin
 
 import msgspec
 
-from kafkawire.codec.properties import decode_text, escaped_properties, unescape
+from kafkawire.codec.properties import decode_properties, escaped_properties, unescape
 from kafkawire.durations import reset_duration_ms
 from kraft.client.cluster import parse_bootstrap
 from kraft.client.errors import SettingsError
@@ -31,7 +31,7 @@ def parse_settings(
 ) -> ClientSettings:
     """Return the given settings under their keywords; `keywords` override `source`. Raises SettingsError."""
     if isinstance(source, os.PathLike):
-        source = parse_properties(decode_text(read_setting_file(source)), source)
+        source = parse_properties(decode_properties(read_setting_file(source)), source)
     given = source if isinstance(source, Mapping) else {"bootstrap_servers": source}
     settings = cast(ClientSettings, _checked(given) | _checked(keywords))
     settings.setdefault("bootstrap_servers", default_servers)

@@ -1,9 +1,10 @@
 """Reads configuration files: Java properties and TOML."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
-from kafkawire.codec.properties import decode_text, escaped_properties, unescape
+from kafkawire.codec.properties import decode_properties, escaped_properties, unescape
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.server.config.setting import ConfigError, Setting, SettingSource
 
 _MAX_FILE_BYTES = 1 << 20
@@ -11,11 +12,12 @@ _MAX_FILE_BYTES = 1 << 20
 
 def read_file(path: str) -> dict[str, Setting]:
     """The settings of a file: TOML if its name ends in `.toml`, else Java properties. Raises ConfigError."""
-    text = read_text(path)
-    return parse_toml(text, path) if path.lower().endswith(".toml") else parse_properties(text, path)
+    if path.lower().endswith(".toml"):
+        return parse_toml(read_text(path), path)
+    return parse_properties(read_text(path, decode_properties), path)
 
 
-def read_text(path: str) -> str:
+def read_text(path: str, decode: Callable[[bytes], str] = decode_text) -> str:
     """The text of a configuration file. Raises ConfigError."""
     try:
         with open(path, "rb") as file:
@@ -26,7 +28,10 @@ def read_text(path: str) -> str:
         ) from error
     if len(data) > _MAX_FILE_BYTES:
         raise ConfigError(f"cannot read {path}: a configuration file has at most 1 MiB. Check the path.")
-    text = decode_text(data)
+    try:
+        text = decode(data)
+    except NotTextError as error:
+        raise ConfigError(f"cannot read {path}: {error}. Save it as UTF-8.") from None
     if "\0" in text:
         raise ConfigError(f"cannot read {path}: it is not a text file. Save it as UTF-8.")
     return text

@@ -98,7 +98,7 @@ def _from_secret_file(name: str, file: str, environment: Mapping[str, str]) -> S
     try:
         return Setting(read_text(path).rstrip("\r\n"), name, source)
     except ConfigError:  # its message has the variable's value, which may be the password itself
-        reason = f"names no readable file in {_IMAGE_SECRETS}. Name the file that holds the password"
+        reason = f"names no readable file in {_IMAGE_SECRETS}. Name the password's file, in UTF-8"
         return Setting("", name, source, unreadable=reason)
 
 

@@ -14,7 +14,7 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import decode_ascii_format
 from kraft.process.random_ids import random_id
 from kraft.server.config import Address
 from kraft.server.config.network import DEFAULT_NODE_PORT
@@ -114,7 +114,7 @@ def read_token(path: str) -> JoinToken:
         raise JoinError("--join takes the name of a file. Put the token's text into KRAFT_JOIN instead.")
     try:
         with open(path, "rb") as file:
-            return parse_token(decode_text(file.read(_MAX_FILE_BYTES)), path)
+            return parse_token(decode_ascii_format(file.read(_MAX_FILE_BYTES)), path)
     except FileNotFoundError as error:
         raise JoinError(f"cannot read {path}: {error.strerror}. {_COPY}") from None
     except OSError as error:

@@ -53,18 +53,25 @@ def test_the_manuals_sample_is_read() -> None:
         SAMPLE.replace("\n", "\r\n").encode("utf-8-sig"),
         SAMPLE.replace("\n", "\r\n").encode("utf-16"),
         SAMPLE.replace("\n", "\r").encode(),
-        f"# caf\xe9 \u201cprod\u201d\u2026 a: b\n{SAMPLE}\x1a".encode("cp1252"),
+        f"# caf\xe9 \u201cprod\u201d\u2026 a: b\n{SAMPLE}\x1a".encode(),
         SAMPLE.replace("  ", "\xa0\xa0").replace(": ", ":\xa0").encode(),
         f"---\n{SAMPLE}...\n".replace("users:", "---\n---\nusers:").encode(),
         SAMPLE.replace("\n", "  \n\n").rstrip().encode(),
         json.dumps(yaml.safe_load(SAMPLE), indent="\t").encode(),
     ],
-    ids=["notepad", "powershell", "cr", "cp1252", "pasted", "documents", "blanks", "json"],
+    ids=["notepad", "powershell", "cr", "copied", "pasted", "documents", "blanks", "json"],
 )
 def test_a_file_means_the_same_however_it_is_saved(saved: bytes, tmp_path: Path) -> None:
     (tmp_path / "cluster.YML").write_bytes(saved)
     (tmp_path / ".hidden.yaml").write_text("on: push")
     assert values(wanted_resources(seated(), [tmp_path])) == values(read(SAMPLE))
+
+
+@pytest.mark.parametrize("saved", ["# \xe9".encode("cp1252"), "# a".encode("utf-16-le"), "# \x93".encode()])
+def test_the_encoding_of_a_file_is_not_guessed(saved: bytes, tmp_path: Path) -> None:
+    (tmp_path / "cluster.yaml").write_bytes(saved)
+    with pytest.raises(OperationError, match=r"cluster\.yaml.*(UTF-8|control character)"):
+        wanted_resources(seated(), [tmp_path])
 
 
 @pytest.mark.parametrize(

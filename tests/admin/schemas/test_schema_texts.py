@@ -9,10 +9,17 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.schemas import texts
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
 def test_a_file_may_come_from_any_editor(tmp_path, encoding):
     (path := tmp_path / "a.proto").write_bytes("// Köln\r\nmessage A {\r}".encode(encoding))
     assert texts.read_schema_file(path) == "// Köln\nmessage A {\n}"
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le", "utf-16-be"])
+def test_the_encoding_of_a_file_is_not_guessed(tmp_path, encoding):
+    (path := tmp_path / "a.proto").write_bytes("// Köln".encode(encoding))
+    with pytest.raises(ValueError, match="save it as UTF-8"):
+        texts.read_schema_file(path)
 
 
 def test_files_and_comparisons_are_limited(tmp_path, monkeypatch):

@@ -15,7 +15,7 @@ MAX_DEPTH: Final = 20
 MAX_NODES: Final = 2_000_000
 """The limit of a file's values, with each alias counted as the values that it repeats."""
 _NULLS: Final = ("", "~", "null", "Null", "NULL")
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f\ud800-\udfff\ufffe\uffff]")
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 _TYPOGRAPHIC_QUOTES: Final = ("\u2018", "\u201a", "\u201c", "\u201e", "\u00ab")
 _QUOTE_STAR: Final = "Put a name that begins with * in quotes."
 
@@ -104,9 +104,8 @@ def read_documents(
 
 
 def _tidied(text: str) -> str:
-    """Undo what editors and web pages do: line ends, Windows' characters, and no-break spaces."""
+    """Undo what editors and web pages do: line ends and no-break spaces."""
     text = re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff").removesuffix("\x1a"))
-    text = re.sub(r"[\x80-\x9f]", lambda found: found[0].encode("latin-1").decode("cp1252", "replace"), text)
     return text.replace("\xa0", " ")
 
 

@@ -1,6 +1,5 @@
 """Reads, indents and compares the texts of schemas."""
 
-import codecs
 from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher
@@ -11,6 +10,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from kafkawire.codec.text_files import NotTextError, decode_text
 from kraft.admin.operations.records.decoding.values import MALFORMED
 
 MAX_FILE_BYTES: Final = 16 << 20
@@ -27,19 +27,15 @@ class DifferenceLine(msgspec.Struct, frozen=True):
 
 
 def read_schema_file(path: Path) -> str:
-    """The text of a file in UTF-8 or UTF-16, with any line ends. Raises OSError or ValueError."""
+    """The text of a file with any line ends. Raises OSError or ValueError."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
         raise ValueError(f"the file is larger than {MAX_FILE_BYTES >> 20} MiB")
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encoding = "utf-16"
-    else:  # a schema begins with an ASCII character
-        encoding = {0: "utf-16-be", 1: "utf-16-le"}.get(content.find(0, 0, 2), "utf-8")
     try:
-        return tidied(content.decode(encoding))
-    except UnicodeError:
-        raise ValueError("the file is neither UTF-8 nor UTF-16") from None
+        return tidied(decode_text(content))
+    except NotTextError as error:
+        raise ValueError(f"{error}; save it as UTF-8") from None
 
 
 def tidied(text: str) -> str:

@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 
 import aiohttp
 
-from kafkawire.codec.properties import decode_text
+from kafkawire.codec.text_files import decode_text
 from kraft.client.security.proxies import Proxy, proxy_for
 from kraft.client.security.redirects import MAX_REDIRECTS, REDIRECTS, redirected
 from kraft.client.security.tls import client_context, read_trust_store
