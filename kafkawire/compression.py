@@ -1,14 +1,13 @@
 """Kafka's compression types, each in the framing that Kafka's own clients write and read.
 
-Decompression stops at most one buffer beyond its limit, so that a small batch cannot fill the memory. KIP-110
-(zstd), KIP-57 (lz4 frames), snappy-java's `SnappyOutputStream` for snappy.
+This module compresses, and `kafkawire.batches.unpacking` decompresses. KIP-110 (zstd), KIP-57 (lz4 frames),
+snappy-java's `SnappyOutputStream` for snappy.
 
 Functions import cramjam on first use, which saves 1.4 MB in nodes that need no codec.
 """
 
-import mmap
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from struct import Struct
 from typing import Literal, assert_never
@@ -20,8 +19,6 @@ DEFAULT_LIMIT = 128 * 1024 * 1024
 """The default limit of a record batch's decompressed bytes."""
 
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
-_FIRST_GUESS = 64 * 1024
-_LARGEST_GUESS = 4 * 1024 * 1024
 
 _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"  # version 1, readable by version 1
@@ -92,33 +89,6 @@ def compress(kind: Compression, data: Buffer, level: int | None = None) -> bytes
             assert_never(kind)
 
 
-def decompress(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> bytes:
-    """Decompress `data` to at most `limit` bytes. Takes twice the result's memory, and up to 8 MiB more.
-
-    Raises KafkaError: CORRUPT_MESSAGE for damaged data, MESSAGE_TOO_LARGE beyond `limit`. For lz4 and zstd
-    the two cases are indistinguishable, so an oversized frame is reported as corrupt.
-    """
-    match kind:
-        case Compression.NONE:
-            if len(data) > limit:
-                raise too_large(limit)
-            return bytes(data)
-        case Compression.GZIP:
-            return _decompress_gzip(data, limit)
-        case Compression.SNAPPY:
-            return _decompress_snappy(data, limit)
-        case Compression.LZ4:
-            import cramjam
-
-            return _decompress_growing(cramjam.lz4.decompress_into, data, limit)
-        case Compression.ZSTD:
-            import cramjam
-
-            return _decompress_growing(cramjam.zstd.decompress_into, data, limit)
-        case _:
-            assert_never(kind)
-
-
 def too_large(limit: int) -> KafkaError:
     """The error for records that exceed `limit` bytes."""
     return KafkaError(ErrorCode.MESSAGE_TOO_LARGE, f"the records decompress to more than {limit} bytes")
@@ -127,28 +97,6 @@ def too_large(limit: int) -> KafkaError:
 def corrupt(reason: object) -> KafkaError:
     """The error for damaged records."""
     return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the records cannot be decompressed: {reason}")
-
-
-def _decompress_gzip(data: Buffer, limit: int) -> bytes:
-    parts: list[bytes] = []
-    room = limit
-    rest: Buffer = data
-    while rest:  # a gzip file is a sequence of members
-        member = zlib.decompressobj(GZIP_WINDOW)
-        try:
-            part = member.decompress(rest, room + 1)
-        except zlib.error as error:
-            raise corrupt(error) from None
-        room -= len(part)
-        if room < 0:
-            raise too_large(limit)
-        if not member.eof:
-            raise corrupt("the gzip data is incomplete")
-        parts.append(part)
-        rest = member.unused_data
-    if not parts:
-        raise corrupt("no gzip header")
-    return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
 def _compress_snappy(data: Buffer) -> bytes:
@@ -160,16 +108,6 @@ def _compress_snappy(data: Buffer) -> bytes:
         block = bytes(cramjam.snappy.compress_raw(view[start : start + _XERIAL_BLOCK]))
         parts += (_XERIAL_LENGTH.pack(len(block)), block)
     return b"".join(parts)
-
-
-def _decompress_snappy(data: Buffer, limit: int) -> bytes:
-    parts: list[bytes] = []
-    room = limit
-    for block in snappy_blocks(memoryview(data)):
-        part = _decompress_snappy_block(block, room)
-        room -= len(part)
-        parts.append(part)
-    return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
 def snappy_blocks(view: memoryview) -> Iterator[memoryview]:
@@ -194,19 +132,6 @@ def snappy_blocks(view: memoryview) -> Iterator[memoryview]:
         position += length
 
 
-def _decompress_snappy_block(block: memoryview, limit: int) -> bytes:
-    import cramjam
-
-    if not block:
-        raise corrupt("an empty snappy block")
-    try:
-        if cramjam.snappy.decompress_raw_len(block) > limit:
-            raise too_large(limit)
-        return bytes(cramjam.snappy.decompress_raw(block))
-    except cramjam.DecompressionError as error:
-        raise corrupt(error) from None
-
-
 def _compress_lz4(data: Buffer, level: int | None) -> bytes:
     import cramjam
 
@@ -222,28 +147,3 @@ def _compress_lz4(data: Buffer, level: int | None) -> bytes:
             parts += (_LZ4_LENGTH.pack(len(chunk) | _LZ4_STORED), bytes(chunk))
     parts.append(_LZ4_END)
     return b"".join(parts)
-
-
-def _decompress_growing(
-    decompress_into: Callable[[Buffer, memoryview], int], data: Buffer, limit: int
-) -> bytes:
-    """Decompress into a buffer of a guessed size, and retry with larger buffers up to `limit`.
-
-    The content size in lz4 and zstd frames is optional, and may be wrong. The last buffer is a mapping of
-    `limit` bytes, of which only the written pages take memory.
-    """
-    import cramjam
-
-    if not data:
-        raise corrupt("no frame header")
-    guess = max(_FIRST_GUESS, 4 * len(data))
-    while True:
-        guess = min(guess, limit) if guess <= _LARGEST_GUESS else limit
-        is_mapped = guess > _LARGEST_GUESS
-        output = memoryview(mmap.mmap(-1, guess, access=mmap.ACCESS_COPY) if is_mapped else bytearray(guess))
-        try:
-            return bytes(output[: decompress_into(data, output)])
-        except cramjam.DecompressionError as error:
-            if guess == limit:
-                raise corrupt(error) from None
-        guess *= 8

@@ -14,7 +14,8 @@ from zlib import crc32
 
 from kafkawire.batches.builder import build_batch
 from kafkawire.batches.header import COMPRESSION_MASK, LOG_APPEND_TIME, LOG_OVERHEAD
-from kafkawire.compression import Compression, decompress
+from kafkawire.batches.unpacking import decompress
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 
 MAX_CONVERTED = 2 * 1024 * 1024

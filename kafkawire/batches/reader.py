@@ -12,8 +12,9 @@ from kafkawire.batches.header import (
     BatchHeader,
     read_header,
 )
+from kafkawire.batches.unpacking import decompress
 from kafkawire.codec.varints import read_varint
-from kafkawire.compression import DEFAULT_LIMIT, decompress
+from kafkawire.compression import DEFAULT_LIMIT
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.decoding import decode_columns, record_starts
 from kafkawire.kernels.varints import invalid

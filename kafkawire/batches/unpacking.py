@@ -1,8 +1,8 @@
-"""Decompresses whole batches without blocking the event loop.
+"""Decompresses whole batches. Each function has a limit, so that a small batch cannot fill the memory.
 
 `unpack` is for threads. Python holds the GIL while it fills and copies its buffers: half a second for 128 MB.
 Here the codecs write into mapped memory in pieces, with the GIL released. `unpack_quickly` is for the event
-loop, and gives up on a batch that would take long.
+loop, and gives up on a batch that would take long. `decompress` tries both, and gives bytes.
 """
 
 import mmap
@@ -27,6 +27,15 @@ _INPUT = 64 * 1024
 _FREED_AT_ONCE = 1024 * 1024
 _NO_ROOM = "whole buffer"
 """The codecs' error text for a full output buffer."""
+
+
+def decompress(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> bytes:
+    """Decompress `data` to at most `limit` bytes. Takes twice the result's memory. Raises as `unpack`."""
+    if kind is not Compression.NONE:
+        unpacked = unpack_quickly(kind, memoryview(data), min(limit, QUICK_BYTES))
+        if unpacked is not None:
+            return unpacked
+    return bytes(unpack(kind, data, limit))
 
 
 def unpack(
@@ -83,7 +92,8 @@ def give_back(unpacked: memoryview) -> None:
 
 
 def _new_output(size: int) -> memoryview:
-    return memoryview(mmap.mmap(-1, size, access=mmap.ACCESS_COPY))
+    memory = mmap.mmap(-1, max(size, 1), access=mmap.ACCESS_COPY)  # a mapping cannot be empty
+    return memoryview(memory)[:size]
 
 
 def _unpack_into(codec: int, data: memoryview, output: memoryview) -> int:

@@ -15,8 +15,8 @@ from aiokafka import codec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kafkawire.batches.unpacking import unpack
-from kafkawire.compression import Compression, compress, decompress
+from kafkawire.batches.unpacking import decompress, unpack
+from kafkawire.compression import Compression, compress
 from kafkawire.errors import ErrorCode, KafkaError
 from tests.example_counts import scaled
 
@@ -124,12 +124,13 @@ def test_gzip_of_several_members_is_read() -> None:
 
 
 @EVERY_KIND
-def test_limit_is_the_last_size_that_passes(kind: Compression) -> None:
-    compressed = compress(kind, b"x" * 300_000)
-    assert decompress(kind, compressed, limit=300_000) == b"x" * 300_000
+@pytest.mark.parametrize("size", [1, 300_000, 3_000_000])
+def test_limit_is_the_last_size_that_passes(kind: Compression, size: int) -> None:
+    compressed = compress(kind, b"x" * size)
+    assert decompress(kind, compressed, limit=size) == b"x" * size
     with pytest.raises(KafkaError) as caught:
-        decompress(kind, compressed, limit=299_999)
-    assert caught.value.code in (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.CORRUPT_MESSAGE)
+        decompress(kind, compressed, limit=size - 1)
+    assert caught.value.code is ErrorCode.MESSAGE_TOO_LARGE
 
 
 @COMPRESSED
@@ -148,7 +149,8 @@ def test_bomb_stays_within_the_limit(kind: Compression) -> None:
 
 PEAK_OF_DECOMPRESSING = """
 import re, sys, cramjam
-from kafkawire.compression import Compression, decompress
+from kafkawire.batches.unpacking import decompress
+from kafkawire.compression import Compression
 
 def resident(field):
     with open("/proc/self/status") as status:

@@ -322,7 +322,7 @@ def test_checksum_notices_every_flipped_bit_behind_it(bit: int) -> None:
 def test_compressed_bomb_is_refused() -> None:
     batch = build_batch([(0, None, bytes(50_000_000))], compression=Compression.ZSTD)
     assert len(batch) < 10_000
-    assert refusal(batch) in (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.CORRUPT_MESSAGE)
+    assert refusal(batch) is ErrorCode.MESSAGE_TOO_LARGE
 
 
 def test_header_name_that_is_not_text_is_read_with_replacements() -> None:

@@ -4,7 +4,8 @@ import asyncio
 from typing import Final
 from uuid import UUID
 
-from kafkawire.compression import Compression, decompress
+from kafkawire.batches.unpacking import decompress
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.telemetry.push_telemetry import PushTelemetryRequest, PushTelemetryResponse
 from kafkawire.steps import Steps

@@ -20,7 +20,7 @@ import msgspec
 
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_OVERHEAD
 from kafkawire.batches.rewriter import shortened_batch
-from kafkawire.compression import decompress
+from kafkawire.batches.unpacking import decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.decoding import record_starts
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, headers, read_header
