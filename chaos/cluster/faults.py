@@ -18,7 +18,7 @@ from chaos.cluster.machines.streams import Streams
 from chaos.cluster.plan import TOPIC, Plan
 from chaos.simulation.batches import corrupt
 from chaos.simulation.trace import Trace
-from coordinator.placement import partition_of
+from kafkawire.coordinator_keys import partition_of
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage, PartitionImage
 
 CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)

@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
-from coordinator.placement import partition_of
 from kafkawire import messages
 from kafkawire.apis import ApiKey
+from kafkawire.coordinator_keys import partition_of
 from tests.waiting import eventually
 
 pytestmark = [

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from coordinator.group.formats import decode_key, encode_group_key, encode_offset_key
-from coordinator.placement import java_hash, partition_of
+from kafkawire.coordinator_keys import java_hash, partition_of
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from kafkawire.coordinator_keys import partition_of
 from kafkawire.errors import ErrorCode
 from kraft.admin.operations.errors import OperationError, denial, translated
 from kraft.admin.operations.groups.members import SHARE
@@ -53,7 +54,7 @@ async def with_idle_times(
         if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:  # DESCRIBE alone would not suffice
             raise denial(error.code, "READ", f"idle times are read from {OFFSETS_TOPIC}") from error
         raise
-    homes = {name: _partition_of(name, len(topic.partitions)) for name in idle}
+    homes = {name: partition_of(name, len(topic.partitions)) for name in idle}
     keys = sorted({(OFFSETS_TOPIC, index) for index in homes.values()})
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
     ends = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
@@ -111,12 +112,3 @@ class _ActivitySearch:
             name = key[4 : 4 + int.from_bytes(key[2:4])]
             if name in self._homes:
                 self.latest[name] = max(timestamp_ms, self.latest.get(name, timestamp_ms))
-
-
-def _partition_of(group_id: str, count: int) -> int:
-    """Kafka's `Utils.abs(groupId.hashCode()) % count`. The operations may not import the coordinator's."""
-    value = 0
-    units = group_id.encode("utf-16-be")
-    for at in range(0, len(units), 2):
-        value = (31 * value + int.from_bytes(units[at : at + 2])) % 2**32
-    return min(value, 2**32 - value) % 2**31 % count

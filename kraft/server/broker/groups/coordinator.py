@@ -12,7 +12,7 @@ from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeart
 from coordinator.group.consumer.config import TimingOf
 from coordinator.group.shard import GroupShard
 from coordinator.group.topics import KnownTopics
-from coordinator.placement import partition_of
+from kafkawire.coordinator_keys import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.coordination.host import OnReply
 from kraft.server.broker.coordination.listing import listing

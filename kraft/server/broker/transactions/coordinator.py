@@ -14,7 +14,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from coordinator.decision import TransactionOwner
-from coordinator.placement import partition_of
 from coordinator.transaction.commands import (
     AddPartitions,
     Decided,
@@ -29,6 +28,7 @@ from coordinator.transaction.commands import (
 from coordinator.transaction.marker_queue import LeaderOf
 from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import TransactionMetadata
+from kafkawire.coordinator_keys import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.process.events import Events
 from kraft.server.broker.coordination.listing import listing

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
-from coordinator.placement import partition_of
+from kafkawire.coordinator_keys import partition_of
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.doctor.examination import examine_cluster

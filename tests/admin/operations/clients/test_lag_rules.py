@@ -4,8 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from cli.commands.clients.observing import OBSERVATION
-from coordinator.placement import partition_of
-from kraft.admin.operations.groups.activity import _partition_of
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag, with_lag, with_offsets
 from kraft.admin.operations.groups.stalls import SHORTEST_WATCH_MS, STUCK_AFTER_MS, StallTracker
 from kraft.admin.operations.units import parse_duration_ms
@@ -101,8 +99,3 @@ def test_a_member_that_commits_in_any_partition_is_not_stuck(second_owner, stuck
 
 def test_commands_watch_as_long_as_the_views():
     assert parse_duration_ms(OBSERVATION) == SHORTEST_WATCH_MS
-
-
-@pytest.mark.parametrize("group", ["billing", "polygenelubricants", "注文😀", "a" * 300, "orders-eu"])
-def test_the_activity_is_read_from_the_partition_of_the_coordinator(group):
-    assert _partition_of(group, 50) == partition_of(group, 50)

@@ -6,7 +6,7 @@ topic, and waits for its leaders. Kafka refuses that request, and so does a brok
 
 from typing import Final
 
-from coordinator.placement import partition_of
+from kafkawire.coordinator_keys import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kafkawire.steps import Steps

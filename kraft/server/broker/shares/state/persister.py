@@ -14,7 +14,6 @@ from typing import Any, Final
 
 import msgspec
 
-from coordinator.placement import partition_of
 from coordinator.share_state.batches import pack, unpack
 from coordinator.share_state.commands import (
     DeleteState,
@@ -35,6 +34,7 @@ from coordinator.share_state.commands import (
 from coordinator.share_state.dead_errors import pack_errors, unpack_errors
 from coordinator.share_state.formats import key_of, name_of, placement_key
 from coordinator.share_state.values import UNSET, ShareKey, StateWrite, StoredState
+from kafkawire.coordinator_keys import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.backoff import Backoff
 from kraft.server.broker.shares.context import ShareContext
