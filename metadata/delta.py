@@ -116,6 +116,16 @@ class MetadataDelta:
         )
 
     @cached_property
+    def topics_with_new_defaults(self) -> tuple[TopicImage, ...]:
+        """Topics that existed before, and whose `default_min_isr` has changed."""
+        old = self.old.topics.by_id
+        return tuple(
+            topic
+            for topic in self.changed_topics
+            if topic.default_min_isr != old.get(topic.topic_id, topic).default_min_isr
+        )
+
+    @cached_property
     def changed_topics(self) -> tuple[TopicImage, ...]:
         """The new images of added or changed topics."""
         return _others(self.new.topics, self.old.topics)
@@ -192,10 +202,10 @@ def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[Assig
 
 
 def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
-    """Existing topics with changed configs or mirror states, and a replica on the broker."""
+    """Existing topics with changed configs, defaults or mirror states, and a replica on the broker."""
     names = []
-    remirrored = {ConfigResource(ConfigResourceType.TOPIC, each.name) for each in delta.remirrored_topics}
-    changed = delta.configs | remirrored
+    others = (*delta.remirrored_topics, *delta.topics_with_new_defaults)
+    changed = delta.configs | {ConfigResource(ConfigResourceType.TOPIC, topic.name) for topic in others}
     for kind, name in sorted(changed):
         topic = delta.new.topics.get(name) if kind is ConfigResourceType.TOPIC else None
         if topic is None or topic.topic_id not in delta.old.topics.by_id:

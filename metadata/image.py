@@ -312,6 +312,11 @@ class TopicsImage:
         """The length of the longest list of replicas; 0 without partitions."""
         return max((size for size, partitions in self._index.sizes.items() if partitions), default=0)
 
+    @property
+    def fewest_replicas(self) -> int:
+        """The length of the shortest list of replicas; 0 without partitions."""
+        return min((size for size, partitions in self._index.sizes.items() if partitions), default=0)
+
     def restored(self) -> Iterator[tuple[TopicImage, RestoredTopicRecord]]:
         """The topics that still need logs or objects from a backup, with their states."""
         return ((topic, topic.restored) for topic, _ in self.under(Trait.RESTORED) if topic.restored)

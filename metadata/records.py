@@ -118,7 +118,9 @@ class TopicOrigin(IntEnum):
     NAMED = 1
     UNNAMED = 2
     GROWN = 3
-    """As UNNAMED, and the autopilot is done with the topic's `min.insync.replicas`."""
+    """As UNNAMED, and the topic has got its three replicas."""
+    GROWING = 4
+    """As UNNAMED, and the topic grows even without the autopilot. Needs level 18."""
 
 
 class TopicRecord(msgspec.Struct, frozen=True):
@@ -127,6 +129,8 @@ class TopicRecord(msgspec.Struct, frozen=True):
     name: str
     topic_id: UUID
     origin: TopicOrigin = TopicOrigin.UNKNOWN
+    default_min_isr: int | None = None
+    """See `DefaultMinIsrRecord`."""
 
 
 class PartitionRecord(msgspec.Struct, frozen=True):
@@ -437,6 +441,16 @@ class TopicPlacementRecord(msgspec.Struct, frozen=True):
     origin: TopicOrigin | None = None
     placed: tuple[int, ...] = ()
     is_released: bool = False
+
+
+class DefaultMinIsrRecord(msgspec.Struct, frozen=True):
+    """A topic's `min.insync.replicas` where neither the topic nor the cluster has a value. Needs level 18.
+
+    None counts as 1, and becomes 2 with three replicas in sync. A 1 stays: the topic was taken over with it.
+    """
+
+    topic_id: UUID
+    value: int | None = None
 
 
 class DrainedBroker(msgspec.Struct, frozen=True):
@@ -791,6 +805,7 @@ MetadataRecord = (
     | UnregisteredBrokersRecord
     | ControllerMarkRecord
     | TopicPlacementRecord
+    | DefaultMinIsrRecord
     | AutopilotRecord
     | MirrorRecord
     | RemoveMirrorRecord
@@ -842,6 +857,7 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1025: BrokerLogDirsRecord,
         1010: AutopilotRecord,
         1011: TopicPlacementRecord,
+        1012: DefaultMinIsrRecord,
         1020: AdmitNodeRecord,
         1021: JoinTokenRecord,
         1030: MirrorRecord,

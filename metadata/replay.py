@@ -32,6 +32,7 @@ from metadata.records import (
     ConfigResourceType,
     ControllerMark,
     ControllerMarkRecord,
+    DefaultMinIsrRecord,
     DelegationTokenRecord,
     DeletedTopicsRecord,
     FeatureLevelRecord,
@@ -296,7 +297,7 @@ class _Draft:
             case PartitionsRecord():
                 self._add_partitions(record)
             case TopicRecord():
-                self._topics.add(TopicImage(record.name, record.topic_id, origin=record.origin))
+                self._add_topic(record)
             case RemoveTopicRecord():
                 self._remove_topic(record)
             case RegisterBrokerRecord():
@@ -344,10 +345,8 @@ class _Draft:
                 self._autopilot = record
             case TopicPlacementRecord():
                 self._place(record)
-            case RestoreEndRecord():
-                self._topics.put(replace(self._topics.get(record.topic_id), restored_ms=record.time_ms))
-            case WantedReplicasRecord():
-                self._topics.put(replace(self._topics.get(record.topic_id), wanted_replicas=record.replicas))
+            case RestoreEndRecord() | WantedReplicasRecord() | DefaultMinIsrRecord():
+                self._change_topic(record)
             case NoOpRecord():
                 pass
             case _:
@@ -475,6 +474,23 @@ class _Draft:
             self._marks.remove(record.node_id)
         else:
             self._marks.set(record.node_id, record)
+
+    def _add_topic(self, record: TopicRecord) -> None:
+        self._topics.add(
+            TopicImage(
+                record.name, record.topic_id, origin=record.origin, default_min_isr=record.default_min_isr
+            )
+        )
+
+    def _change_topic(self, record: RestoreEndRecord | WantedReplicasRecord | DefaultMinIsrRecord) -> None:
+        topic = self._topics.get(record.topic_id)
+        match record:
+            case RestoreEndRecord():
+                self._topics.put(replace(topic, restored_ms=record.time_ms))
+            case WantedReplicasRecord():
+                self._topics.put(replace(topic, wanted_replicas=record.replicas))
+            case DefaultMinIsrRecord():
+                self._topics.put(replace(topic, default_min_isr=record.value))
 
     def _place(self, record: TopicPlacementRecord) -> None:
         topic = self._topics.get(record.topic_id)

@@ -170,7 +170,7 @@ def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     added: list[AddedPartitions] = []
     size = 0
     for topic in image.topics:
-        yield TopicRecord(topic.name, topic.topic_id, topic.origin)
+        yield TopicRecord(topic.name, topic.topic_id, topic.origin, topic.default_min_isr)
         if topic.mirrored is not None:
             yield topic.mirrored
         if topic.restored is not None:

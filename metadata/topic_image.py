@@ -23,6 +23,10 @@ SCHEMAS: Final = "__kraft_schemas"
 INTERNAL_TOPICS: Final = frozenset({CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE, SCHEMAS})
 """Kafka's `Topic.INTERNAL_TOPICS`, and the schema registry's topic."""
 
+GROWN_REPLICAS: Final = 3
+GROWN_MIN_ISR: Final = 2
+"""The shape of a topic for which nobody has chosen another; see `metadata.durability`."""
+
 
 class PartitionImage(msgspec.Struct, frozen=True, gc=False):
     """A partition. `replicas[0]` is the preferred leader; `leader` is NO_LEADER (-1) when there is none.
@@ -60,6 +64,11 @@ class PartitionImage(msgspec.Struct, frozen=True, gc=False):
     def preferred_leader(self) -> int:
         return self.replicas[0]
 
+    @property
+    def target_factor(self) -> int:
+        """The number of replicas once a running reassignment has ended."""
+        return len(self.replicas) - len(self.removing)
+
     def counts_on(self, broker_id: int) -> bool:
         """Whether the broker has been in the ISR since it was last assigned this partition."""
         former = (member.broker_id for member in self.former_isr)
@@ -80,6 +89,8 @@ class TopicImage(msgspec.Struct, frozen=True):
     """See `WantedReplicasRecord`."""
     restored_ms: int | None = None
     """See `RestoreEndRecord`."""
+    default_min_isr: int | None = None
+    """See `DefaultMinIsrRecord`."""
 
     @property
     def is_restoring(self) -> bool:
@@ -120,6 +131,22 @@ class TopicImage(msgspec.Struct, frozen=True):
     def replication_factor(self) -> int:
         """Replicas of partition 0, as Kafka reports it."""
         return len(self.partitions[0].replicas) if self.partitions else 0
+
+    @property
+    def is_growing(self) -> bool:
+        """Whether the topic may get further replicas even without the autopilot."""
+        return self.origin is TopicOrigin.GROWING and len(self.placed) < len(self.partitions)
+
+    @property
+    def min_isr_may_rise(self) -> bool:
+        """Whether the default minimum is still 1, although partition 0 has three replicas."""
+        return self.default_min_isr is None and self.replication_factor >= GROWN_REPLICAS
+
+    @property
+    def min_isr_may_fall(self) -> bool:
+        """Whether the default minimum is still 2, although a user has taken replicas from partition 0."""
+        is_chosen = self.default_min_isr == GROWN_MIN_ISR and 0 in self.placed and bool(self.partitions)
+        return is_chosen and self.partitions[0].target_factor < GROWN_REPLICAS
 
     def partition(self, index: int) -> PartitionImage | None:
         return self.partitions[index] if 0 <= index < len(self.partitions) else None

@@ -28,6 +28,10 @@ class Trait(Enum):
     """A trait of the topic, which lists no partitions."""
     RESTORED = auto()
     """A trait of the topic, which lists no partitions: see `TopicImage.restored`."""
+    GROWING = auto()
+    """A trait of the topic, which lists no partitions: see `TopicImage.is_growing`."""
+    MIN_ISR_UNSETTLED = auto()
+    """A trait of the topic, which lists no partitions: its default minimum may rise or fall."""
 
 
 class WithElr(NamedTuple):
@@ -98,8 +102,16 @@ def _traits(partition: PartitionImage) -> tuple[Label, ...]:
 def _topic_traits(topic: TopicImage | None) -> tuple[Trait, ...]:
     if topic is None:
         return ()
-    mirrored = () if topic.mirrored is None else (Trait.MIRRORED,)
-    return mirrored if topic.restored is None else (*mirrored, Trait.RESTORED)
+    traits: tuple[Trait, ...] = ()
+    if topic.mirrored is not None:
+        traits += (Trait.MIRRORED,)
+    if topic.restored is not None:
+        traits += (Trait.RESTORED,)
+    if topic.is_growing:
+        traits += (Trait.GROWING,)
+    if topic.min_isr_may_rise or topic.min_isr_may_fall:
+        traits += (Trait.MIN_ISR_UNSETTLED,)
+    return traits
 
 
 def _alike(partitions: Sequence[PartitionImage], first: int) -> Iterable[list[int]]:

@@ -12,7 +12,7 @@ from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
-from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
+from kafkawire.protocol.configs.describe_configs import AWAITS_REPLICAS, DescribeConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.client.cluster import Backoff, Broker, CachedTopic, ClusterClient, describe_topics
@@ -159,6 +159,15 @@ class Admin:
     async def effective_configs(self, name: str, keys: Sequence[str]) -> dict[str, str]:
         """The values of a topic's `keys`, including defaults; raises KafkaError."""
         return {each.name: each.value or "" for each in await self._describe_configs(name, list(keys))}
+
+    async def factor_to_follow(self, name: str) -> int:
+        """The replication factor for a new topic that is to be as durable as this one; raises KafkaError.
+
+        The result is -1 if the cluster is going to give this topic more replicas, or lists none (Event Hubs).
+        """
+        if AWAITS_REPLICAS in await self.effective_configs(name, [AWAITS_REPLICAS]):
+            return -1
+        return len((await self.topic(name)).partitions[0].replicas) or -1
 
     async def _describe_configs(self, name: str, keys: list[str] | None) -> Any:
         resource = DescribeConfigsRequest.DescribeConfigsResource(

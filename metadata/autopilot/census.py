@@ -12,12 +12,11 @@ from typing import Final
 import msgspec
 
 from kafkawire.steps import Steps
-from metadata.autopilot.settings import grows, is_grown, wanted_factor
+from metadata.autopilot.settings import is_newly_grown, min_isr_falls, min_isr_rises, wanted_factor
 from metadata.autopilot.situation import ReplicaSizes
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.delta import MetadataDelta
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage
-from metadata.records import TopicOrigin
 from metadata.topic_index import replaced_numbers
 
 PARTITIONS_PER_STEP: Final = 200
@@ -59,6 +58,8 @@ class Census:
         """The partitions that have at least two more replicas in one rack than in another."""
         self.grown: dict[str, None] = {}
         """The topics that have three replicas in sync for the first time."""
+        self.unsettled: dict[str, None] = {}
+        """The topics whose default minimum is due to change, from level 18 on."""
         self._image = EMPTY_IMAGE
         self._sizes: dict[int, ReplicaSizes] = {}
         self._rack_of: dict[int, str | None] = {}
@@ -146,10 +147,13 @@ class Census:
             added = chain(replaced, range(common, len(new.partitions)))
         if old is not None:
             self.grown.pop(old.name, None)
+            self.unsettled.pop(old.name, None)
             yield from self._count_all(old, removed, -1)
         if new is not None:
-            if new.origin is not TopicOrigin.GROWN and grows(new) and is_grown(new):
+            if is_newly_grown(new):
                 self.grown[new.name] = None
+            if min_isr_rises(new) or min_isr_falls(new):
+                self.unsettled[new.name] = None
             yield from self._count_all(new, added, 1)
 
     def _count_all(self, topic: TopicImage, numbers: Iterable[int], sign: int) -> Steps[None]:

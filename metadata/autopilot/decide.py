@@ -5,7 +5,7 @@
 3. `repairs.py` plans the moves that safety or a drain demands.
 4. If nothing moves and no broker is coming or going, `balance.py` plans one wave of moves.
 
-With the autopilot off, the plan serves only drains.
+With the autopilot off, the plan serves only drains, and the defaults of topics (`metadata.durability`).
 """
 
 from collections.abc import Iterator
@@ -39,7 +39,7 @@ class Plan(msgspec.Struct, frozen=True):
     moves: tuple[Move, ...] = ()
     withdrawals: tuple[Withdrawal, ...] = ()
     grown: tuple[TopicImage, ...] = ()
-    """Topics that are ready for `min.insync.replicas=2`."""
+    """Topics whose default `min.insync.replicas` follows a change of their replicas."""
     vote: VoteChange | None = None
     obstacles: tuple[Obstacle, ...] = ()
     outage: tuple[int, ...] = ()
@@ -92,9 +92,8 @@ def _plan_replicas(survey: ReplicaCounts) -> Steps[Plan]:
     withdrawn = tuple(withdrawals(survey))
     yield
     is_waiting = yield from plan_repairs(survey)
-    grown: tuple[TopicImage, ...] = ()
+    grown = find_grown(survey)
     if situation.settings.is_enabled:
-        grown = find_grown(survey)
         is_busy = is_waiting or survey.moves or withdrawn or (survey.running and not situation.looks_ahead)
         if not is_busy and not unsettled_brokers(survey):
             yield from BalancePlanner(survey).plan()

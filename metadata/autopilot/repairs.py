@@ -6,19 +6,23 @@ So the repairs end. The partitions with the fewest in-sync replicas go first.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from typing import Final
 
 from kafkawire.steps import Steps
 from metadata.autopilot.census import PARTITIONS_PER_STEP
 from metadata.autopilot.obstacles import ObstacleKind
-from metadata.autopilot.settings import GROWN_REPLICAS, grows, wanted_factor
+from metadata.autopilot.settings import grows, wanted_factor
 from metadata.autopilot.survey import Entry, Load, ReplicaCounts, swapped
 from metadata.controller.commands.autopilot_commands import Withdrawal
 from metadata.controller.partitions.replica_moves import assignment_of
+from metadata.durability import possible_factor
 from metadata.image import TopicImage
+from metadata.levels import Level, allows
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import MoveReason, TopicOrigin
+from metadata.topic_image import GROWN_REPLICAS
+from metadata.topic_index import Trait
 
 CROWDED: Final = 0.85
 """The used share of a broker's disks from which replicas move away."""
@@ -27,7 +31,7 @@ BRIMFUL: Final = 0.95
 NEGLIGIBLE: Final = 0.01
 """A replica below this share of the free space goes to brimful disks too."""
 MAX_GROWN_TOPICS: Final = 100
-"""Topics whose `min.insync.replicas` one decision raises."""
+"""Topics whose `min.insync.replicas` one decision changes."""
 
 
 def withdrawals(survey: ReplicaCounts) -> Iterator[Withdrawal]:
@@ -87,6 +91,7 @@ def _needy(survey: ReplicaCounts) -> Steps[Iterable[Entry]]:
     if survey.situation.settings.is_enabled:
         leaving |= standing.lost | (census.totals.keys() - survey.loads.keys())
         leaving.update(each for each in standing.lost_directories if census.totals[each].offline)
+    if survey.situation.settings.is_enabled or survey.image.topics.has(Trait.GROWING):
         found.append(survey.entries(census.short_of_replicas))
     for broker_id in sorted(leaving):
         found.append((yield from survey.held_by(broker_id)))
@@ -105,16 +110,20 @@ class _Repairs:
         has_processes = survey.machines < len(survey.loads)
         self._too_few = ObstacleKind.TOO_FEW_MACHINES if has_processes else ObstacleKind.TOO_FEW_BROKERS
         self._racks = {load.rack for load in survey.targets}
+        self._first_factor = GROWN_REPLICAS
+        """The replicas that a partition gets at once. Since level 18, a second machine is used too."""
+        if allows(survey.image, Level.SAFE_DEFAULTS):
+            self._first_factor = possible_factor(survey.image)
         self.is_waiting = False
 
     def plan(self, entry: Entry) -> None:
         survey = self._survey
         partition = entry.image
         leaving, reason = self._leaving(entry)
-        is_due = leaving >= 0 or (survey.situation.settings.is_enabled and entry.has_to_grow)
+        is_due = leaving >= 0 or (self._may_grow(entry.topic) and entry.has_to_grow)
         if not is_due or entry.is_planned:
             return
-        if leaving < 0 and survey.machines < _next_factor(entry):
+        if leaving < 0 and survey.machines < self._next_factor(entry):
             self._lacks_machines(entry)
         elif not partition.has_leader:
             if leaving >= 0:
@@ -137,6 +146,13 @@ class _Repairs:
             self._replace(entry, leaving, reason)
         else:
             self._grow(entry)
+
+    def _may_grow(self, topic: TopicImage) -> bool:
+        return self._survey.situation.settings.is_enabled or topic.is_growing
+
+    def _next_factor(self, entry: Entry) -> int:
+        """A partition grows to three replicas at once, and beyond by one replica at a time."""
+        return min(wanted_factor(entry.topic), max(self._first_factor, len(entry.replicas) + 1))
 
     def _leaving(self, entry: Entry) -> tuple[int, MoveReason]:
         """The replica that leaves first, or -1. Replicas that are out of sync leave before the others."""
@@ -163,7 +179,7 @@ class _Repairs:
         if situation.view.rules(topic.name).min_isr <= replicas:
             return False
         if topic.name not in self._most_replicas:
-            is_growing = situation.settings.is_enabled and (
+            is_growing = self._may_grow(topic) and (
                 topic.wanted_replicas or (grows(topic) and topic.origin is not TopicOrigin.GROWN)
             )
             others = [topic.partitions[each] for each in topic.placed] if is_growing else topic.partitions
@@ -183,9 +199,11 @@ class _Repairs:
 
     def _grow(self, entry: Entry) -> None:
         replicas = entry.replicas
-        while len(replicas) < _next_factor(entry):
+        while len(replicas) < self._next_factor(entry):
             target = self._best(entry, replicas)
             if target is None:
+                if replicas != entry.replicas and allows(self._survey.image, Level.SAFE_DEFAULTS):
+                    break  # a second replica need not wait for the third
                 self._lacks_machines(entry)
                 return
             if self._survey.is_busy(target):
@@ -198,7 +216,7 @@ class _Repairs:
         self._survey.plan(entry, (*entry.replicas, *added), MoveReason.GROW)
 
     def _lacks_machines(self, entry: Entry) -> None:
-        is_usual = _next_factor(entry) == GROWN_REPLICAS
+        is_usual = wanted_factor(entry.topic) >= GROWN_REPLICAS > len(entry.replicas)
         self._survey.hinder(self._too_few if is_usual else ObstacleKind.TOO_FEW_FOR_RESTORED, entry=entry)
 
     def _best(self, entry: Entry, staying: tuple[int, ...]) -> Load | None:
@@ -221,17 +239,18 @@ class _Repairs:
         return best
 
 
-def _next_factor(entry: Entry) -> int:
-    """A partition grows to three replicas at once, and beyond by one replica at a time."""
-    return min(wanted_factor(entry.topic), max(GROWN_REPLICAS, len(entry.replicas) + 1))
-
-
 def _has_space(load: Load, size: int) -> bool:
     return load.fits(size) and (load.used_share(size) <= BRIMFUL or size < NEGLIGIBLE * load.free)
 
 
 def find_grown(survey: ReplicaCounts) -> tuple[TopicImage, ...]:
-    """The topics that have three replicas in sync for the first time."""
+    """The topics that have three replicas in sync for the first time, or whose default minimum falls."""
+    census = survey.census
+    names: Iterable[str] = ()
+    if allows(survey.image, Level.SAFE_DEFAULTS):
+        names = chain(census.unsettled, filterfalse(census.unsettled.__contains__, census.grown))
+    elif survey.situation.settings.is_enabled:
+        names = census.grown
     lowered = {each.topic_id for each in survey.image.autopilot.lowered}
-    topics = map(survey.image.topics.by_name.__getitem__, survey.census.grown)
-    return tuple(islice((each for each in topics if each.topic_id not in lowered), MAX_GROWN_TOPICS))
+    topics = map(survey.image.topics.by_name.__getitem__, names)
+    return tuple(islice((topic for topic in topics if topic.topic_id not in lowered), MAX_GROWN_TOPICS))

@@ -144,7 +144,8 @@ def _summary(
     if not settings.is_enabled:
         return (
             "off",
-            "It only carries out drains. Switch it on: `kraft configs set --cluster autopilot.enable=true`.",
+            "It only carries out drains, and lets new topics grow. "
+            "Switch it on: `kraft configs set --cluster autopilot.enable=true`.",
         )
     if survey.running or plan.acts:
         return "working", "The autopilot is changing the cluster."
@@ -193,8 +194,10 @@ def _steps(plan: Plan) -> Iterator[str]:
     if plan.withdrawals:
         names = [f"{each.topic}-{each.partition}" for each in plan.withdrawals]
         yield f"Abandon the new replicas of {some_of(names)}."
-    if plan.grown:
-        yield f"Ensure min.insync.replicas=2 for {some_of([each.name for each in plan.grown])}."
+    if rising := [topic.name for topic in plan.grown if not topic.min_isr_may_fall]:
+        yield f"Ensure min.insync.replicas=2 for {some_of(rising)}."
+    if falling := [topic.name for topic in plan.grown if topic.min_isr_may_fall]:
+        yield f"Lower the default of min.insync.replicas to 1 for {some_of(falling)}."
 
 
 def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry | None) -> PilotedMove:

@@ -1,18 +1,17 @@
 """The autopilot's settings, and the shape to which it lets topics grow."""
 
 from collections.abc import Mapping
-from typing import Final
 
 import msgspec
 
 from metadata.configs.autopilot_keys import ENABLE, PAUSED, RATE, REPLACE_AFTER, STABILIZATION
 from metadata.configs.keys import ConfigKey, ConfigLayers, value_of
+from metadata.durability import possible_factor
 from metadata.image import IDLE_AUTOPILOT, MetadataImage, TopicImage
-from metadata.levels import Level, allows
+from metadata.levels import FOUNDING, Level, allows
 from metadata.records import TopicOrigin
-
-GROWN_REPLICAS: Final = 3
-GROWN_MIN_ISR: Final = 2
+from metadata.topic_image import GROWN_REPLICAS
+from metadata.topic_index import Trait
 
 
 class AutopilotSettings(msgspec.Struct, frozen=True):
@@ -50,8 +49,16 @@ def is_enabled(image: MetadataImage) -> bool:
 
 
 def is_engaged(image: MetadataImage) -> bool:
-    """Whether the autopilot is on, or has a drain or a move to look after."""
-    return image.autopilot != IDLE_AUTOPILOT or is_enabled(image)
+    """Whether the autopilot is on, or has a drain, a move or the defaults of topics to look after."""
+    return image.autopilot != IDLE_AUTOPILOT or is_enabled(image) or _has_unsettled_topics(image)
+
+
+def _has_unsettled_topics(image: MetadataImage) -> bool:
+    topics = image.topics
+    if not allows(image, Level.SAFE_DEFAULTS):
+        return False
+    may_grow = topics.has(Trait.GROWING) and topics.fewest_replicas < possible_factor(image)
+    return may_grow or topics.has(Trait.MIN_ISR_UNSETTLED)
 
 
 def grows(topic: TopicImage) -> bool:
@@ -59,6 +66,15 @@ def grows(topic: TopicImage) -> bool:
     if topic.origin is TopicOrigin.UNKNOWN:
         return topic.internal or topic.replication_factor == 1
     return topic.origin is not TopicOrigin.NAMED
+
+
+def awaits_replicas(image: MetadataImage, topic: TopicImage) -> bool:
+    """Whether the topic is going to get three replicas, and has not had them in sync yet."""
+    if 0 in topic.placed or topic.origin is TopicOrigin.GROWN:
+        return False
+    if FOUNDING in image.features:
+        return topic.origin is TopicOrigin.UNNAMED
+    return topic.is_growing or (is_enabled(image) and grows(topic))
 
 
 def wanted_factor(topic: TopicImage) -> int:
@@ -70,4 +86,21 @@ def is_grown(topic: TopicImage) -> bool:
     """Whether each partition has three replicas in sync, and none is moving."""
     return all(
         len(each.isr) >= GROWN_REPLICAS and not each.adding and not each.removing for each in topic.partitions
+    )
+
+
+def is_newly_grown(topic: TopicImage) -> bool:
+    """Whether a topic that named no factor has three replicas in sync for the first time."""
+    return topic.origin is not TopicOrigin.GROWN and grows(topic) and is_grown(topic)
+
+
+def min_isr_rises(topic: TopicImage) -> bool:
+    """Whether the topic's default minimum is due to become 2."""
+    return topic.min_isr_may_rise and is_grown(topic)
+
+
+def min_isr_falls(topic: TopicImage) -> bool:
+    """Whether the topic's default minimum is due to become 1, as no partition keeps three replicas."""
+    return topic.min_isr_may_fall and all(
+        partition.target_factor < GROWN_REPLICAS for partition in topic.partitions
     )

@@ -91,7 +91,8 @@ TOPICS: Final = (
         "default.replication.factor",
         _INT,
         1,
-        "Default replication factor of a new topic.",
+        "Replication factor of a new topic that names none. If it is not set, such a topic gets one replica "
+        "on each machine, up to three, and grows when brokers arrive.",
         Between(1, 32767),
         scope=KeyScope.NODE,
     ),
@@ -429,8 +430,8 @@ PRODUCERS: Final = (
 )
 
 _MORE: Final = {
-    "min.insync.replicas": " All nodes use the value in the metadata (KIP-966), which the first active "
-    "controller takes from its file. It can be changed only for the whole cluster, and cannot be deleted.",
+    "min.insync.replicas": " All nodes use the value in the metadata (KIP-966), which the active "
+    "controller takes from its file if the cluster has none. It can be changed only for the whole cluster.",
 }
 
 

@@ -116,12 +116,14 @@ class ConfigLayers(NamedTuple):
     """The sources of config values, highest precedence first.
 
     Each maps keys to text. `topic` holds topic or group keys; the other layers hold broker keys.
+    `defaults` replace the defaults of the key tables with the metadata's (`metadata.durability`).
     """
 
     topic: Mapping[str, str] = _NOTHING
     broker: Mapping[str, str] = _NOTHING
     cluster: Mapping[str, str] = _NOTHING
     static: Mapping[str, str] = _NOTHING
+    defaults: Mapping[str, str] = _NOTHING
 
 
 class ConfigSynonym(NamedTuple):
@@ -261,7 +263,9 @@ def resolve(key: ConfigKey, layers: ConfigLayers) -> ResolvedConfig:
     found = [ConfigSynonym(name, text, source) for name, text, source, _ in layer_values]
     if not layer_values:
         return ResolvedConfig(key, key.default, ConfigSource.DEFAULT_CONFIG, _default_synonym(key))
-    return ResolvedConfig(key, value_of(key, layers), layer_values[0][2], (*found, *_default_synonym(key)))
+    if found[-1].source is not ConfigSource.DEFAULT_CONFIG:
+        found += _default_synonym(key)
+    return ResolvedConfig(key, value_of(key, layers), found[0].source, tuple(found))
 
 
 def value_of(key: ConfigKey, layers: ConfigLayers) -> ConfigValue:
@@ -321,9 +325,10 @@ def topic_config(
     broker: Mapping[str, str] = _NOTHING,
     cluster: Mapping[str, str] = _NOTHING,
     static: Mapping[str, str] = _NOTHING,
+    defaults: Mapping[str, str] = _NOTHING,
 ) -> dict[str, ConfigValue]:
     """The typed value of every topic key, by name."""
-    layers = ConfigLayers(overrides, broker, cluster, static)
+    layers = ConfigLayers(overrides, broker, cluster, static, defaults)
     return {name: value_of(key, layers) for name, key in TOPIC_KEYS.items()}
 
 
@@ -341,6 +346,7 @@ def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, s
         (layers.broker, ConfigSource.DYNAMIC_BROKER_CONFIG),
         (layers.cluster, ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG),
         (layers.static, ConfigSource.STATIC_BROKER_CONFIG),
+        (layers.defaults, ConfigSource.DEFAULT_CONFIG),
     )
     for name, factor in names:
         for values, source in below:

@@ -271,7 +271,8 @@ REPLICATION: Final = (
         _INT,
         1,
         "Minimum ISR size for writes with acks=all, capped at the replication factor. With a smaller ISR, "
-        "the high watermark does not advance.",
+        "the high watermark does not advance. If neither the topic nor the cluster has a value, it is 2 for "
+        "a topic with three or more replicas.",
         Between(1, INT_MAX),
         synonyms=(Synonym("min.insync.replicas"),),
     ),

@@ -96,6 +96,7 @@ from metadata.controller.settings.client_quotas import alter_quotas
 from metadata.controller.settings.cluster_version import ControllerSupport, settle_level
 from metadata.controller.settings.configs import alter_configs, min_isr_records
 from metadata.controller.settings.features import update_features
+from metadata.controller.settings.safe_defaults import with_safe_defaults
 from metadata.controller.settings.scram import alter_credentials
 from metadata.controller.settings.tokens import DelegationTokens, TokenCommand
 from metadata.controller.stalled_brokers import others_can_take_over
@@ -105,6 +106,7 @@ from metadata.disk_use import DiskUse
 from metadata.first_ids import next_producer_id
 from metadata.image import BrokerImage, MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord, ProducerIdsRecord
+from metadata.replay import replay
 
 BLOCK_LENGTH: Final = 1000
 """Ids in a block (Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`)."""
@@ -198,8 +200,8 @@ class Controller:
         return View(self.config, image, self._leaving, self._links.confirmed, self._stalled)
 
     def _begin(self, view: View) -> DecisionSteps[Reply]:
-        records: list[MetadataRecord] = [*settle_level(view.image, self.controller_support())]
-        records += min_isr_records(view)
+        records = self._settle_level(view)
+        records += min_isr_records(self._view(replay(view.image, records, view.image.next_offset)))
         records += enabling_records(view)
         if view.image.offset < 0:
             records.insert(0, MetadataIdRecord(UUID(int=self._random.getrandbits(128), version=4)))
@@ -208,6 +210,9 @@ class Controller:
         # The previous controller may have stopped in the middle of leader elections.
         yield from elect_for_leaderless(view)
         return Decision((), EmptyReply())
+
+    def _settle_level(self, view: View) -> list[MetadataRecord]:
+        return with_safe_defaults(view, settle_level(view.image, self.controller_support()))
 
     def _steps(self, view: View, command: Command, now: float, now_ms: int) -> DecisionSteps[Reply]:
         if not isinstance(command, BrokerHeartbeat):
@@ -256,7 +261,7 @@ class Controller:
             case RecordCleanings():
                 return Decision(new_cleanings(view.image, command.cleanings), EmptyReply())
             case SettleLevel():
-                return Decision(settle_level(view.image, self.controller_support()), EmptyReply())
+                return Decision(self._settle_level(view), EmptyReply())
             case Tick():
                 return (yield from self._tick(view, now, now_ms))
             case _:
@@ -291,7 +296,8 @@ class Controller:
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 return allocate_producer_ids(view, command)
             case UpdateFeatures():
-                return update_features(view.image, command, self.controller_support())
+                levels = update_features(view.image, command, self.controller_support()).records
+                return Decision(with_safe_defaults(view, levels), EmptyReply())
             case Steer() | SetDrain() | SetPaused() | ReleaseTopic():
                 return decide_autopilot(view, command)
             case AdmitNode() | RotateJoinToken():

@@ -11,6 +11,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.steps import Steps
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
 from metadata.controller.topics.topic_names import ANY_NAMES, NameRules
+from metadata.durability import DEFAULT_FACTOR, topic_defaults
 from metadata.image import BrokerImage, BrokerState, MetadataImage
 from metadata.levels import ELR_VERSION, Level, allows, level_of
 from metadata.new_replicas import takes_new_replicas
@@ -112,7 +113,8 @@ class ControllerConfig(msgspec.Struct, frozen=True):
     disconnect_grace: float = 0.2
     takeover_grace: float = 1.0
     num_partitions: int = 1
-    default_replication_factor: int = 1
+    default_replication_factor: int | None = None
+    """None if the node's settings have no value."""
     delete_topic_enable: bool = True
     leader_balance_interval: float | None = 300.0
     """None disables leader balancing."""
@@ -144,7 +146,7 @@ class ControllerConfig(msgspec.Struct, frozen=True):
             takeover_grace=number("broker.takeover.grace.ms") / 1000,
             unclean_recovery_timeout=number("unclean.recovery.timeout.ms") / 1000,
             num_partitions=number("num.partitions"),
-            default_replication_factor=number("default.replication.factor"),
+            default_replication_factor=number(DEFAULT_FACTOR) if DEFAULT_FACTOR in static else None,
             delete_topic_enable=bool(value("delete.topic.enable")),
             leader_balance_interval=interval if value("auto.leader.rebalance.enable") else None,
             static=static,
@@ -185,7 +187,7 @@ class View:
         self.config = config
         self.image = image
         self.leaving = leaving
-        self._shared_rules: dict[tuple[str | None, str | None], TopicRules] = {}
+        self._shared_rules: dict[tuple[str | None, str | None, int | None], TopicRules] = {}
         self._rules: dict[str, TopicRules] = {}
 
     def is_active(self, broker_id: int) -> bool:
@@ -220,20 +222,27 @@ class View:
         known = self._rules.get(topic)
         if known is None:
             overrides = self.image.configs.topic(topic)
-            values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name)
+            stored = self.image.topics.by_name.get(topic)
+            default = None if stored is None else stored.default_min_isr
+            values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name), default
             if values not in self._shared_rules:
-                self._shared_rules[values] = self.rules_with(overrides)
+                self._shared_rules[values] = self.rules_with(overrides, topic)
             known = self._shared_rules[values]
             self._rules[topic] = known
         return known
 
-    def layers(self, overrides: Mapping[str, str]) -> ConfigLayers:
-        """The config layers of a topic with these overrides."""
-        return ConfigLayers(overrides, {}, self.image.configs.cluster_defaults, self.config.static)
+    def layers(self, overrides: Mapping[str, str], topic: str | None = None) -> ConfigLayers:
+        """The config layers of a topic with these overrides. An existing `topic` adds its defaults."""
+        return ConfigLayers(
+            topic=overrides,
+            cluster=self.image.configs.cluster_defaults,
+            static=self.config.static,
+            defaults=topic_defaults(self.image, topic),
+        )
 
-    def rules_with(self, overrides: Mapping[str, str]) -> TopicRules:
+    def rules_with(self, overrides: Mapping[str, str], topic: str | None = None) -> TopicRules:
         """The replication settings of a topic with these overrides."""
-        layers = self.layers(overrides)
+        layers = self.layers(overrides, topic)
         min_isr = value_of(_MIN_ISR, layers)
         assert isinstance(min_isr, int)
         unclean = bool(value_of(_UNCLEAN, layers))

@@ -13,7 +13,7 @@ from typing import assert_never
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.autopilot.settings import GROWN_MIN_ISR, grows, is_enabled, is_grown, is_true
+from metadata.autopilot.settings import is_enabled, is_newly_grown, is_true, min_isr_falls, min_isr_rises
 from metadata.configs.autopilot_keys import ENABLE, PAUSED
 from metadata.configs.keys import ConfigLayers, value_of
 from metadata.controller.commands.all_commands import EmptyReply
@@ -33,9 +33,10 @@ from metadata.controller.partitions.broken_links import is_reached_by_replicas
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
-from metadata.controller.settings.min_isr import MIN_ISR, with_cleared_elrs
+from metadata.controller.settings.min_isr import lowered_defaults, with_cleared_elrs
+from metadata.durability import MIN_ISR
 from metadata.image import PartitionEntry, TopicImage
-from metadata.levels import Level, require
+from metadata.levels import Level, allows, require
 from metadata.machines import machine_of, machines_of, on_one_machine
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import (
@@ -43,6 +44,7 @@ from metadata.records import (
     AutopilotRecord,
     ConfigRecord,
     ConfigResourceType,
+    DefaultMinIsrRecord,
     LoweredMinIsr,
     MetadataRecord,
     MoveReason,
@@ -51,6 +53,7 @@ from metadata.records import (
     TopicPlacementRecord,
 )
 from metadata.replay import replay
+from metadata.topic_image import GROWN_MIN_ISR
 
 
 def enabling_records(view: View) -> list[MetadataRecord]:
@@ -169,7 +172,8 @@ class _Steering:
                 each and (each.moves_placed or move.partition not in entry.topic.placed) for each in drains
             )
         else:
-            is_wanted = is_enabled(image) and move.partition not in entry.topic.placed
+            is_allowed = is_enabled(image) or (move.reason is MoveReason.GROW and entry.topic.is_growing)
+            is_wanted = is_allowed and move.partition not in entry.topic.placed
         return is_wanted and all(
             self._view.is_active(each) and takes_new_replicas(image, image.brokers[each])
             for each in move.target
@@ -252,7 +256,7 @@ class _Steering:
 
     def _limit_of_moves(self, topic: TopicImage, numbers: list[int], override: str | None) -> int | None:
         """The highest value at which no move stops writes; None if the topic's own value stops none."""
-        wanted = self._view.rules_with({} if override is None else {MIN_ISR: override}).min_isr
+        wanted = self._view.rules_with({} if override is None else {MIN_ISR: override}, topic.name).min_isr
         moving = (topic.partitions[number] for number in numbers)
         limit = min(
             (max(len(assignment_of(each).original), len(each.isr)) for each in moving), default=wanted
@@ -260,18 +264,36 @@ class _Steering:
         return limit if limit < wanted else None
 
     def _secure(self, grown: tuple[UUID, ...]) -> tuple[str, ...]:
-        """Give grown topics `min.insync.replicas=2`, once. A value that a user chose for the topic stays."""
+        """Give grown topics `min.insync.replicas=2`, once. A value that a user chose stays."""
         view = self._view
-        found = (view.image.topics.by_id.get(each) for each in grown if each not in self._lowered)
-        topics = [each for each in found if each and each.origin is not TopicOrigin.GROWN and grows(each)]
-        topics = [each for each in topics if is_grown(each)] if is_enabled(view.image) else []
+        found = (view.image.topics.by_id.get(topic_id) for topic_id in grown if topic_id not in self._lowered)
+        topics = [topic for topic in found if topic is not None]
+        has_defaults = allows(view.image, Level.SAFE_DEFAULTS)
+        if not has_defaults and not is_enabled(view.image):
+            return ()
+        newly_grown = list(filter(is_newly_grown, topics))
+        names = self._settle_defaults(topics) if has_defaults else self._secure_by_override(newly_grown)
+        self._records += [TopicPlacementRecord(topic.topic_id, TopicOrigin.GROWN) for topic in newly_grown]
+        return names
+
+    def _settle_defaults(self, topics: list[TopicImage]) -> tuple[str, ...]:
+        """Change the topics' default minimums. Returns the topics whose minimum in effect has risen."""
+        rising = list(filter(min_isr_rises, topics))
+        if falling := list(filter(min_isr_falls, topics)):
+            self._add(lowered_defaults(self._view, falling))
+        self._records += [DefaultMinIsrRecord(topic.topic_id, GROWN_MIN_ISR) for topic in rising]
+        if MIN_ISR in self._view.image.configs.cluster_defaults:
+            return ()
+        return tuple(topic.name for topic in rising if self._override(topic.name) is None)
+
+    def _secure_by_override(self, topics: list[TopicImage]) -> tuple[str, ...]:
+        """Raise the minimums below level 18, where a topic has no default of its own."""
         names = tuple(
-            each.name
-            for each in topics
-            if self._override(each.name) is None and view.rules(each.name).min_isr < GROWN_MIN_ISR
+            topic.name
+            for topic in topics
+            if self._override(topic.name) is None and self._view.rules(topic.name).min_isr < GROWN_MIN_ISR
         )
         self._records += [_min_isr(name, str(GROWN_MIN_ISR)) for name in names]
-        self._records += [TopicPlacementRecord(each.topic_id, TopicOrigin.GROWN) for each in topics]
         return names
 
     def _override(self, topic: str) -> str | None:

@@ -15,8 +15,8 @@ from metadata.controller.commands.restore_commands import (
 )
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.controller.partitions.replica_moves import assignment_of
-from metadata.controller.settings.min_isr import MIN_ISR
 from metadata.controller.topics.topics import MAX_PARTITIONS_PER_BATCH
+from metadata.durability import MIN_ISR
 from metadata.image import MetadataImage, TopicImage
 from metadata.levels import CLUSTER_VERSION, FOUNDING, KRAFT_VERSION
 from metadata.records import (
@@ -88,7 +88,14 @@ def backed_up_topic(image: MetadataImage, topic: TopicImage) -> BackedUpTopic:
         topic.wanted_replicas, *(len(assignment_of(partition).target) for partition in topic.partitions)
     )
     return BackedUpTopic(
-        topic.name, topic.topic_id, len(topic.partitions), factor, configs, topic.origin, topic.mirrored
+        name=topic.name,
+        source_topic_id=topic.topic_id,
+        partitions=len(topic.partitions),
+        replication_factor=factor,
+        configs=configs,
+        origin=topic.origin,
+        mirrored=topic.mirrored,
+        default_min_isr=topic.default_min_isr,
     )
 
 

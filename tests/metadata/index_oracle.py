@@ -36,5 +36,10 @@ def check_index(topics):
     assert topics.leaderless_count == sum(not each.has_leader for each in partitions)
     assert topics.most_replicas == max((len(each.replicas) for each in partitions), default=0)
     assert {topic.name for topic, _ in topics.restored()} == {each.name for each in topics if each.restored}
+    assert topics.fewest_replicas == min((len(each.replicas) for each in partitions), default=0)
+    growing = {topic.name for topic, _ in topics.under(Trait.GROWING)}
+    assert growing == {topic.name for topic in topics if topic.is_growing}
+    unsettled = {topic.name for topic, _ in topics.under(Trait.MIN_ISR_UNSETTLED)}
+    assert unsettled == {topic.name for topic in topics if topic.min_isr_may_rise or topic.min_isr_may_fall}
     mirrored = {topic.name for topic, _ in topics.under(Trait.MIRRORED)}
     assert mirrored == {each.name for each in topics if each.mirrored}

@@ -128,7 +128,7 @@ def test_more_replicas_than_machines_are_refused() -> None:
     assert result.error_code is ErrorCode.INVALID_REPLICATION_FACTOR
     assert "the 4 brokers run on only 2 machine(s)" in str(result.error_message)
     assert "1 and 1001, which share a machine" in str(cluster.assigned(1, 1001).error_message)
-    assert cluster.try_topic(NewTopic("default", 1, -1)).replication_factor == 1
+    assert cluster.try_topic(NewTopic("default", 1, -1)).replication_factor == 2
 
 
 def test_a_machine_counts_once_while_a_replica_moves_between_its_brokers() -> None:
@@ -169,7 +169,7 @@ def test_the_autopilot_grows_balances_replaces_and_drains_by_machines() -> None:
     cluster.topic("t", 12)
     cluster.start(1001, 2, 1002)
     cluster.rest()
-    assert set(cluster.held().values()) == {3}
+    assert set(cluster.held().values()) == {6}
     assert "three machines" in cluster.plan().obstacles[0].sentence
     cluster.start(3, 1003, 4)
     cluster.rest()

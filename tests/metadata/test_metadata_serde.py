@@ -145,6 +145,7 @@ def test_the_bytes_of_a_record_are_stable():
         1005: "ControllerMarkRecord",
         1010: "AutopilotRecord",
         1011: "TopicPlacementRecord",
+        1012: "DefaultMinIsrRecord",
         1020: "AdmitNodeRecord",
         1021: "JoinTokenRecord",
         1030: "MirrorRecord",

@@ -1,8 +1,11 @@
 """The messages of DescribeConfigs (key 32)."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from kafkawire.codec.declarations import Int8, Int16, Int32, Message, Since, Until
+
+AWAITS_REPLICAS: Final = "replication.factor.grows"
+"""A key of a topic whose replication factor is going to rise. kraft-node lists it only if it is named."""
 
 
 class DescribeConfigsRequest(Message):

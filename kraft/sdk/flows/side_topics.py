@@ -1,7 +1,10 @@
 """Creates the topics that serve another topic: for its dead letters, its delayed records and its priorities.
 
-A side topic follows its topic's `max.message.bytes`: a record that exceeds the side topic's limit raises that
-limit as far as the topic's limit allows.
+A side topic gets its topic's replication factor and own `min.insync.replicas`. While the topic awaits more
+replicas, the side topic names no factor, so the cluster lets both grow without any client's permissions.
+
+A side topic also follows its topic's `max.message.bytes`: a record that exceeds the side topic's limit raises
+that limit as far as the topic's limit allows.
 """
 
 import asyncio
@@ -226,9 +229,7 @@ async def _create(
             return False
         wanted, fallbacks = await _configs_for(runtime, served, config, extra_bytes)
         count = await runtime.partition_count(served)
-        if served not in cluster.topics:  # dropped since the lookup, as when a new cluster has answered
-            raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, served)
-        replicas = len(cluster.topics[served].partitions[0].replicas) or -1  # Event Hubs lists no replicas
+        replicas = await admin.factor_to_follow(served)
         create = partial(
             admin.create_topic, name, partitions=count if config is None else 1, replication_factor=replicas
         )
@@ -249,14 +250,14 @@ async def _configs_for(
 ) -> tuple[dict[str, str], list[Fallback]]:
     """The configs of a new side topic, and what it can do with if the cluster refuses them."""
     fallbacks: list[Fallback] = [(_LIMIT, None), (_MIN_ISR, None)]
+    own = await runtime.admin.topic_configs(served)
     if config is None:
-        own = await runtime.admin.topic_configs(served)
         return {key: value for key, value in own.items() if key not in _NOT_COPIED}, fallbacks
-    stated = await runtime.admin.effective_configs(served, [_MIN_ISR, _LIMIT])
-    limits = {key: stated[key] for key in (_MIN_ISR, _LIMIT) if stated.get(key)}
-    if _LIMIT in limits:
-        fallbacks.insert(0, (_LIMIT, limits[_LIMIT]))
-        limits[_LIMIT] = str(min(int(limits[_LIMIT]) + extra_bytes, _NO_LIMIT))
+    # A copy of an inherited minimum would count as somebody's choice, and never rise.
+    limits = {_MIN_ISR: own[_MIN_ISR]} if own.get(_MIN_ISR) else {}
+    if limit := (await runtime.admin.effective_configs(served, [_LIMIT])).get(_LIMIT):
+        fallbacks.insert(0, (_LIMIT, limit))
+        limits[_LIMIT] = str(min(int(limit) + extra_bytes, _NO_LIMIT))
     return {**limits, **config}, fallbacks
 
 

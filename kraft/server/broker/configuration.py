@@ -24,6 +24,7 @@ from metadata.configs.restore_keys import RESTORE_URL
 from metadata.configs.topic_keys import BACKUP_ENABLE
 from metadata.configs.types import LONG_MAX
 from metadata.configs.validation_keys import schema_rules
+from metadata.durability import MIN_ISR, topic_defaults
 from metadata.first_ids import counts_producers_from_zero
 from metadata.image import MetadataImage
 from metadata.levels import Level, allows
@@ -105,9 +106,10 @@ class BrokerConfiguration:
         self.token_key = token_key
         self._node_id = node_id
         self._static = static
-        self._by_overrides: dict[frozenset[tuple[str, str]], _Resolved] = {}
+        self._static_without_min_isr = {name: text for name, text in static.items() if name != MIN_ISR}
+        self._by_overrides: dict[tuple[frozenset[tuple[str, str]], ...], _Resolved] = {}
         """Topics with equal overrides share their settings, since resolving takes a millisecond."""
-        self._last: tuple[object, str, _Resolved] | None = None
+        self._last: tuple[object, str, object, _Resolved] | None = None
         """The last result, since the partitions of one topic are resolved in a row."""
         self._last_moving: tuple[object, frozenset[tuple[UUID, int]]] = (), frozenset()
         self.auto_create_topics = bool(self.value("auto.create.topics.enable"))
@@ -162,13 +164,18 @@ class BrokerConfiguration:
         return self.number(name) / 1000
 
     def layers(self, image: MetadataImage, topic: str | None = None) -> ConfigLayers:
-        """All sources of configuration values, for DescribeConfigs."""
+        """All sources of configuration values, for DescribeConfigs.
+
+        Only the metadata decide `min.insync.replicas`, since the controller must apply the same value.
+        """
         configs = image.configs
+        has_own_default = allows(image, Level.SAFE_DEFAULTS) and MIN_ISR not in configs.cluster_defaults
         return ConfigLayers(
             topic=configs.topic(topic) if topic is not None else {},
             broker=configs.broker(self._node_id),
             cluster=configs.cluster_defaults,
-            static=self._static,
+            static=self._static_without_min_isr if has_own_default else self._static,
+            defaults=topic_defaults(image, topic),
         )
 
     def group_layers(self, image: MetadataImage, group_id: str) -> ConfigLayers:
@@ -229,15 +236,17 @@ class BrokerConfiguration:
 
     def _resolve(self, image: MetadataImage, topic: str) -> _Resolved:
         last = self._last
-        if last is None or last[0] is not image.configs.version or last[1] != topic:
-            last = image.configs.version, topic, self._look_up(image, topic)
+        defaults = topic_defaults(image, topic)
+        is_current = last is not None and last[0] is image.configs.version and last[2] is defaults
+        if last is None or not is_current or last[1] != topic:
+            last = image.configs.version, topic, defaults, self._look_up(image, topic)
             self._last = last
-        return last[2]
+        return last[3]
 
     def _look_up(self, image: MetadataImage, topic: str) -> _Resolved:
         layers = self.layers(image, topic)
-        key = frozenset(layers.topic.items())
-        sources = (layers.broker, layers.cluster)
+        key = frozenset(layers.topic.items()), frozenset(layers.defaults.items())
+        sources = (layers.broker, layers.cluster, layers.static)
         known = self._by_overrides.get(key)
         if known is not None and known.sources == sources:
             return known

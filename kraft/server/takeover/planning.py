@@ -131,7 +131,7 @@ def _topic_records(
         raise TakeoverError(
             f"the topic {topic.name} lacks partitions in Kafka's metadata. Start Kafka, and delete the topic."
         )
-    yield TopicRecord(topic.name, topic_id, TopicOrigin.NAMED)
+    yield TopicRecord(topic.name, topic_id, TopicOrigin.NAMED, default_min_isr=1)  # as under Kafka
     for number, partition in sorted(topic.partitions.items()):
         copies = {
             node_id: log

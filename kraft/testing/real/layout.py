@@ -74,7 +74,7 @@ def _layout_of(
     if own := sorted(_OWN_KEYS & given.keys()):
         raise ValueError(f"config has {own[0]}, which the test kit sets for each node. Remove the setting.")
     timings = timing_settings(kafka_timings=kafka_timings)
-    settings = {**timings, "default.replication.factor": str(min(brokers, 3)), **given}
+    settings = {**timings, **given}
     return ClusterLayout(brokers, controllers, tuple(sorted(settings.items())), host, secure)
 
 

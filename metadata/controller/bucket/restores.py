@@ -38,6 +38,7 @@ from metadata.controller.settings.tiering import is_tiered
 from metadata.controller.topics.placement import ReplicaIds
 from metadata.controller.topics.topic_names import TakenNames, check_not_internal
 from metadata.controller.topics.topics import Additions, Topics, check_new_name
+from metadata.durability import first_min_isr
 from metadata.image import MetadataImage, PartitionImage, ScramKey
 from metadata.levels import Level, require
 from metadata.machines import count_machines
@@ -162,7 +163,7 @@ def _add(
     added: Additions, source: BackupSource, topic: BackedUpTopic, topic_id: UUID, replicas: list[ReplicaIds]
 ) -> None:
     records: list[MetadataRecord] = [
-        TopicRecord(topic.name, topic_id, topic.origin),
+        TopicRecord(topic.name, topic_id, topic.origin, _default_min_isr(added.view.image, topic, replicas)),
         RestoredTopicRecord(
             topic_id,
             source.urls,
@@ -177,6 +178,11 @@ def _add(
     if len(replicas[0]) < topic.replication_factor:
         records.append(WantedReplicasRecord(topic_id, topic.replication_factor))
     added.add(topic_id, 0, replicas, *records)
+
+
+def _default_min_isr(image: MetadataImage, topic: BackedUpTopic, replicas: list[ReplicaIds]) -> int | None:
+    """The backup's value. A topic that had none yet gets that of a new topic."""
+    return topic.default_min_isr or first_min_isr(image, len(replicas[0]))
 
 
 def successors(image: MetadataImage, partition: PartitionImage) -> list[int]:

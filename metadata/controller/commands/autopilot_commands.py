@@ -33,7 +33,7 @@ class Withdrawal(msgspec.Struct, frozen=True):
 class Steer(msgspec.Struct, frozen=True):
     """Carry out a plan as far as it still applies, and tidy up after the moves that have ended.
 
-    `grown` are topics that are ready for `min.insync.replicas=2`. `rate` is the throttle of all moves.
+    `grown` are topics whose default `min.insync.replicas` is due to change. `rate` throttles all moves.
     """
 
     rate: int

@@ -27,6 +27,7 @@ class BackedUpTopic(msgspec.Struct, frozen=True):
     configs: Mapping[str, str]
     origin: TopicOrigin = TopicOrigin.NAMED
     mirrored: MirroredTopicRecord | None = None
+    default_min_isr: int | None = None
 
 
 class BeginRestore(msgspec.Struct, frozen=True):

@@ -29,9 +29,9 @@ from metadata.controller.commands.topic_commands import (
 from metadata.controller.decision import Decision, DecisionSteps, View, shorten_message
 from metadata.controller.mirrors.topic_states import follow, prepared, raised_floor, refusal
 from metadata.controller.settings.configs import alter_configs
-from metadata.controller.settings.min_isr import MIN_ISR
 from metadata.controller.topics.origins import default_factor
 from metadata.controller.topics.topics import Topics
+from metadata.durability import MIN_ISR
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 from metadata.machines import count_machines
 from metadata.records import ConfigResourceType, MetadataRecord, MirrorRecord, TopicRecord

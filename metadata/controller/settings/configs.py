@@ -50,7 +50,6 @@ from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.iceberg import check_iceberg_table, wants_iceberg_table
 from metadata.controller.settings.min_isr import (
-    MIN_ISR,
     clear_elrs_ahead,
     count_outdated_elrs,
     with_cleared_elrs,
@@ -62,8 +61,9 @@ from metadata.controller.settings.tiering import (
     is_left_out,
     is_tiered,
 )
+from metadata.durability import MIN_ISR
 from metadata.image import SCHEMAS, ConfigResource
-from metadata.levels import Level, allows, require
+from metadata.levels import CLUSTER_VERSION, Level, allows, require
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 
 _UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
@@ -88,7 +88,7 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
     Kafka's `maybeGenerateElrSafetyRecords`).
     """
     configs: list[ConfigRecord] = []
-    if MIN_ISR not in view.image.configs.cluster_defaults:
+    if MIN_ISR not in view.image.configs.cluster_defaults and _needs_cluster_min_isr(view):
         text = format_value(value_of(broker_key(MIN_ISR), ConfigLayers(static=view.config.static)))
         configs.append(ConfigRecord(ConfigResourceType.BROKER, CLUSTER_DEFAULT, MIN_ISR, text))
     configs += [
@@ -97,6 +97,11 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
         if name != CLUSTER_DEFAULT
     ]
     return with_cleared_elrs(view, configs)
+
+
+def _needs_cluster_min_isr(view: View) -> bool:
+    """Whether a node would otherwise use its own file's value. From level 18 on, brokers ignore theirs."""
+    return MIN_ISR in view.config.static or not allows(view.image, Level.SAFE_DEFAULTS)
 
 
 def alter_configs(
@@ -190,10 +195,7 @@ def _alter(
     elif target.type is ConfigResourceType.CLIENT_METRICS:
         _check_levels(view, CLIENT_METRICS_KEYS, after)
     elif target.name == CLUSTER_DEFAULT and MIN_ISR in before.keys() - after.keys():
-        raise KafkaError(
-            ErrorCode.INVALID_CONFIG,
-            "Cluster-level min.insync.replicas cannot be removed while eligible leader replicas are kept.",
-        )
+        _check_min_isr_removal(view)
     if target.type is ConfigResourceType.BROKER:
         _check_reachable(view, target, after)
         _check_cordons(target, after)
@@ -213,6 +215,16 @@ def _alter(
         for name in names
         if after.get(name) != before.get(name)
     ]
+
+
+def _check_min_isr_removal(view: View) -> None:
+    if _needs_cluster_min_isr(view):
+        reason = "the controller's file sets it"
+        if MIN_ISR not in view.config.static:
+            reason = f"{CLUSTER_VERSION} is below {Level.SAFE_DEFAULTS.value}"
+        raise KafkaError(
+            ErrorCode.INVALID_CONFIG, f"Cluster-level min.insync.replicas cannot be removed while {reason}."
+        )
 
 
 def _check_cordons(target: ConfigResource, values: Mapping[str, str]) -> None:

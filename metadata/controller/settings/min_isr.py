@@ -6,17 +6,21 @@ than in the batch of the new value. Clearing the ELR earlier is safe, and can be
 
 from collections.abc import Generator, Iterator, Sequence
 from itertools import islice
-from typing import Final
 
 from metadata.controller.decision import View
 from metadata.controller.partitions.bulk_changes import AT_ONCE, change_in_steps, find_in_steps
 from metadata.controller.partitions.partitions import elections
-from metadata.image import PartitionImage, TopicPartitions
-from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
+from metadata.durability import MIN_ISR
+from metadata.image import PartitionImage, TopicImage, TopicPartitions
+from metadata.records import (
+    CLUSTER_DEFAULT,
+    ConfigRecord,
+    ConfigResourceType,
+    DefaultMinIsrRecord,
+    MetadataRecord,
+)
 from metadata.replay import replay
 from metadata.topic_index import WithElr
-
-MIN_ISR: Final = "min.insync.replicas"
 
 
 def count_outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> int:
@@ -31,14 +35,22 @@ def _outdated(view: View, configs: Sequence[ConfigRecord]) -> Iterator[TopicPart
     for record in configs:
         if record.name != MIN_ISR:
             continue
-        enough = view.rules_with({} if record.value is None else {MIN_ISR: record.value}).min_isr
         name = record.resource_name
-        for label in map(WithElr, range(enough, topics.most_replicas)):
+        for label in map(WithElr, range(_lowest_after(view, record), topics.most_replicas)):
             if record.resource_type is ConfigResourceType.TOPIC:
                 if numbers := topics.numbers_of(label, name):
                     yield topics.by_name[name], numbers
             elif name == CLUSTER_DEFAULT:
                 yield from (each for each in topics.under(label) if MIN_ISR not in overrides(each[0].name))
+
+
+def _lowest_after(view: View, record: ConfigRecord) -> int:
+    """The lowest minimum that a topic can have from this record."""
+    if record.value is not None:
+        return view.rules_with({MIN_ISR: record.value}).min_isr
+    if record.resource_type is ConfigResourceType.TOPIC:
+        return view.rules_with({}, record.resource_name).min_isr
+    return 1
 
 
 def clear_elrs_ahead(
@@ -69,5 +81,16 @@ def with_cleared_elrs(view: View, configs: Sequence[ConfigRecord]) -> list[Metad
     return [*configs, *changes.records()]
 
 
-def _after(view: View, configs: Sequence[ConfigRecord]) -> View:
-    return View(view.config, replay(view.image, configs, view.image.next_offset), view.leaving)
+def lowered_defaults(view: View, topics: Sequence[TopicImage]) -> list[MetadataRecord]:
+    """The records that take the topics' default minimum back to 1, and clear the ELRs that this outdates."""
+    records = [DefaultMinIsrRecord(topic.topic_id, None) for topic in topics]
+    after = _after(view, records)
+    changes = elections(after)
+    for topic in topics:
+        for number in after.image.topics.numbers_of(WithElr(1), topic.name):
+            changes.change(after.image.topics.by_name[topic.name], number)
+    return [*records, *changes.records()]
+
+
+def _after(view: View, records: Sequence[MetadataRecord]) -> View:
+    return View(view.config, replay(view.image, records, view.image.next_offset), view.leaving)

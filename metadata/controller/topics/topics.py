@@ -8,7 +8,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.configs.keys import TOPIC_KEYS, resolve
+from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, resolve
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreatePartitionsReply,
@@ -47,6 +47,7 @@ from metadata.controller.topics.topic_names import (
     check_name,
     check_not_internal,
 )
+from metadata.durability import defaults_for, first_min_isr
 from metadata.image import (
     CONSUMER_OFFSETS,
     SCHEMAS,
@@ -273,13 +274,15 @@ class Topics:
         origin, overrides = origin_and_configs(added.view, topic, replicas, overrides)
         settings = (ConfigRecord(kind, topic.name, name, value) for name, value in overrides.items())
         placed = placed_at_creation(added.view.image, topic_id, range(len(topic.assignments)))
-        added.add(topic_id, 0, replicas, TopicRecord(topic.name, topic_id, origin), *settings, *placed)
+        min_isr = first_min_isr(added.view.image, len(replicas[0]))
+        record = TopicRecord(topic.name, topic_id, origin, min_isr)
+        added.add(topic_id, 0, replicas, record, *settings, *placed)
         return CreateTopicResult(
             topic.name,
             topic_id=topic_id,
             num_partitions=len(replicas),
             replication_factor=len(replicas[0]),
-            configs=configs.of(overrides),
+            configs=configs.of(overrides, min_isr),
         )
 
     def _replicas(self, view: View, topic: NewTopic, placed: list[ReplicaIds]) -> list[ReplicaIds]:
@@ -345,15 +348,27 @@ class _ShownConfigs:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self.defaults = self._shown(TOPIC_KEYS, {})
+        self.defaults = self._shown(TOPIC_KEYS, view.layers({}))
         """The configs of a topic without overrides."""
+        self._without_overrides: dict[int | None, tuple[TopicConfigResult, ...]] = {}
 
-    def of(self, overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
-        """The configs that differ from the defaults for a topic with these overrides."""
-        return self._shown(overrides, overrides) if overrides else ()
+    def of(self, overrides: Mapping[str, str], default_min_isr: int | None) -> tuple[TopicConfigResult, ...]:
+        """The configs that differ from the defaults for a topic with these overrides and this minimum."""
+        if overrides:
+            return self._differences(overrides, default_min_isr)
+        if default_min_isr not in self._without_overrides:
+            self._without_overrides[default_min_isr] = self._differences({}, default_min_isr)
+        return self._without_overrides[default_min_isr]
 
-    def _shown(self, names: Iterable[str], overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
-        layers = self._view.layers(overrides)
+    def _differences(
+        self, overrides: Mapping[str, str], default_min_isr: int | None
+    ) -> tuple[TopicConfigResult, ...]:
+        own_defaults = defaults_for(default_min_isr)
+        layers = self._view.layers(overrides)._replace(defaults=own_defaults)
+        return self._shown({**own_defaults, **overrides}, layers)
+
+    @staticmethod
+    def _shown(names: Iterable[str], layers: ConfigLayers) -> tuple[TopicConfigResult, ...]:
         resolved = (resolve(TOPIC_KEYS[name], layers) for name in names)
         return tuple(
             TopicConfigResult(each.name, each.text, False, each.source, each.key.sensitive)

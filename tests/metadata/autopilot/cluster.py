@@ -37,8 +37,8 @@ class AutopilotCluster(Cluster):
 
     def __init__(self, *brokers: int, racks: dict[int, str] | None = None, **static: str) -> None:
         settings = {"autopilot_enable": "true", **static}
-        self.config = ControllerConfig(
-            "cluster", static={key.replace("_", "."): text for key, text in settings.items()}
+        self.config = ControllerConfig.from_settings(
+            "cluster", {key.replace("_", "."): text for key, text in settings.items()}
         )
         super().__init__(self.config)
         self.sizes: dict[str, dict[int, int]] = {}

@@ -66,7 +66,7 @@ def test_a_new_topic_starts_as_grown_and_its_user_has_the_last_word() -> None:
     cluster = AutopilotCluster(1, 2, 3)
     cluster.topic("t", 1)
     assert (len(cluster.partition().replicas), cluster.min_isr("t")) == (3, 2)
-    cluster.inherit(ConfigRecord(ConfigResourceType.TOPIC, "t", "min.insync.replicas", None))
+    cluster.inherit(ConfigRecord(ConfigResourceType.TOPIC, "t", "min.insync.replicas", "1"))
     cluster.rest()
     assert cluster.min_isr("t") == 1
 
@@ -241,7 +241,7 @@ def test_placed_replicas_stay_until_their_user_lets_them_go() -> None:
 def test_a_drain_works_without_the_autopilot_and_keeps_new_replicas_off() -> None:
     cluster = AutopilotCluster(1, 2, 3, autopilot_enable="false")
     cluster.topic("t", 6, 2)
-    cluster.topic("unnamed", 1)
+    cluster.topic("single", 1, 1)
     cluster.ask(SetDrain(3))
     assert {each.reason for each in cluster.rest()} == {MoveReason.DRAIN}
     cluster.topic("later", 6, 1)

@@ -138,6 +138,7 @@ def test_a_controller_takes_up_what_an_earlier_release_left_behind(make_cluster)
     cluster.fence(2)
     assert cluster.partition().elr == (2,)
     cluster.inherit(
+        FeatureLevelRecord(CLUSTER_VERSION, Level.DAMAGED_RANGES.value),
         ConfigRecord(ConfigResourceType.BROKER, "", "min.insync.replicas", None),
         ConfigRecord(ConfigResourceType.BROKER, "1", "min.insync.replicas", "1"),
         ConfigRecord(ConfigResourceType.BROKER, "1", "message.max.bytes", "9000"),
@@ -167,7 +168,8 @@ def test_a_groups_times_are_judged_together(make_cluster):
 
 
 @pytest.mark.parametrize("replace", [False, True])
-def test_the_clusters_minimum_of_replicas_is_never_gone(scene, replace):
+def test_the_minimum_of_the_controllers_file_is_never_gone(scene, replace):
+    scene.take_over(static={"min.insync.replicas": "2"})
     before = scene.image
     ops = () if replace else (ConfigAlteration("min.insync.replicas", DELETE),)
     command = IncrementalAlterConfigs((AlterConfigsResource(BROKER, "", ops),), replace=replace)

@@ -384,7 +384,7 @@ def test_leaderships_return_within_a_minute_of_a_rolling_restart(make_cluster, c
 def restart_all(cluster):
     """Broker 3 stops last, and must lead everything at first. Returns the leaders once all are in sync."""
     cluster.start(1, 2, 3)
-    cluster.create("t", (1, 2, 3), (2, 3, 1), (3, 1, 2))
+    cluster.create("t", (1, 2, 3), (2, 3, 1), (3, 1, 2), min_insync_replicas="1")
     cluster.fence(1, 2, 3)
     for broker_id in (1, 2, 3):
         cluster.restart(broker_id, clean=True)

@@ -190,6 +190,7 @@ def further_records(cluster):
     topic_id = cluster.image.topics.get("t").topic_id
     yield records.PartitionRecord(2, topic_id, (1, 2), (1, 2), 1, 0, 0)
     yield records.WantedReplicasRecord(topic_id, 3)
+    yield records.DefaultMinIsrRecord(topic_id, None)
     yield records.BrokerLogDirsRecord(1, cluster.epochs[1], (UUID(int=5),))
     yield records.UnregisteredBrokersRecord({7: 1})
     yield records.DeletedTopicsRecord((UUID(int=6),))

@@ -37,7 +37,7 @@ def lines(caplog):
 def test_an_unclean_election_names_partition_leader_and_reason(
     cluster, elections, caplog, new_disks, unclean, returning, leader, reason
 ):
-    cluster.create("t", (1, 2, 3), unclean_leader_election_enable=unclean)
+    cluster.create("t", (1, 2, 3), unclean_leader_election_enable=unclean, min_insync_replicas="1")
     cluster.fence(1, 2, 3)
     for broker in new_disks:
         cluster.replace_disk(broker)

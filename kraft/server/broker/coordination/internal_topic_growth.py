@@ -16,7 +16,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import TopicShape, wanted_topics
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part
-from metadata.autopilot.settings import GROWN_REPLICAS, is_enabled
+from metadata.autopilot.settings import is_enabled
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
     AlterConfigsResult,
@@ -34,16 +34,17 @@ from metadata.controller.commands.partition_commands import (
     ReassignmentResult,
 )
 from metadata.delta import MetadataDelta
+from metadata.durability import MIN_ISR
 from metadata.image import MetadataImage, TopicImage
 from metadata.machines import machines_of
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import ConfigResourceType
+from metadata.topic_image import GROWN_REPLICAS
 
 PAUSE = 1.0
 """Seconds between commands, so that the metadata show the effect of the previous command."""
 TIMEOUT = 5.0
 """Seconds that the controller may take."""
-MIN_ISR = "min.insync.replicas"
 
 
 class InternalTopicGrowth(Part):

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from kafkawire.errors import KafkaError
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, validate_topic_config, value_of
 from metadata.configs.validation_keys import VALIDATION
-from metadata.controller.settings.min_isr import MIN_ISR
+from metadata.durability import MIN_ISR
 
 _OF_THE_SOURCE: Final = (
     "leader.replication.",

@@ -18,7 +18,7 @@ from kraft.server.broker.mirrors.topic_configs import SourceConfig, plan_configs
 from metadata.configs.types import ConfigSource
 from metadata.controller.commands.mirror_commands import SourceTopic, SyncMirrorTopics
 from metadata.controller.mirrors.topic_sync import follows
-from metadata.controller.settings.min_isr import MIN_ISR
+from metadata.durability import MIN_ISR
 from metadata.image import INTERNAL_TOPICS, TopicImage
 from metadata.records import ConfigResourceType, MirrorRecord
 

@@ -26,6 +26,7 @@ from kraft.server.stepping.budgets import ITEMS_PER_STEP
 from kraft.server.stepping.steps import collect, in_chunks
 from metadata.autopilot.settings import is_enabled
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
+from metadata.durability import has_safe_factor
 from metadata.image import INTERNAL_TOPICS, SCHEMAS, MetadataImage, TopicImage
 from metadata.records import NO_LEADER
 
@@ -165,13 +166,15 @@ class MetadataHandler:
 
     def _new_topic(self, name: str) -> NewTopic:
         # As in Kafka, -1 leaves a value to the controller unless this broker was given its own.
-        # With the autopilot, a factor from this broker would keep the topic from growing.
         configuration = self._context.configuration
         partitions, replicas = (
             configuration.number(key) if configuration.is_set(key) else -1
             for key in ("num.partitions", "default.replication.factor")
         )
-        return NewTopic(name, partitions, -1 if is_enabled(self._context.metadata.image) else replicas)
+        image = self._context.metadata.image
+        if is_enabled(image) and not has_safe_factor(image):  # below level 18, the autopilot overrules a file
+            replicas = -1
+        return NewTopic(name, partitions, replicas)
 
     def _response(
         self, request: Request, message: MetadataRequest, errors: dict[str, ErrorCode]

@@ -4,14 +4,20 @@ from collections.abc import Mapping
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
+from kafkawire.protocol.configs.describe_configs import (
+    AWAITS_REPLICAS,
+    DescribeConfigsRequest,
+    DescribeConfigsResponse,
+)
 from kafkawire.steps import Steps
 from kraft.server.broker.context import AdminContext
 from kraft.server.broker.handlers.configs.broker_loggers import check_broker_id, describe_loggers
 from kraft.server.broker.handlers.topic_names import why_missing
 from kraft.server.broker.network.dispatch import Request
+from metadata.autopilot.settings import awaits_replicas
 from metadata.configs.keys import (
     ConfigSource,
+    ConfigType,
     ResolvedConfig,
     resolve_broker,
     resolve_client_metrics,
@@ -19,6 +25,7 @@ from metadata.configs.keys import (
     resolve_group,
     resolve_topic,
 )
+from metadata.durability import DEFAULT_FACTOR, has_safe_factor, possible_factor
 from metadata.image import ConfigResource
 from metadata.records import ConfigResourceType
 
@@ -31,6 +38,14 @@ MAX_RESPONSE_BYTES: Final = 64 * 1024 * 1024
 _ENTRY_BYTES: Final = 10
 """Encoded size of a config or a synonym without its texts."""
 _TOO_LARGE: Final = "The response is too large. Describe fewer resources in one request."
+_AWAITS_REPLICAS: Final = _Config(
+    name=AWAITS_REPLICAS,
+    value="true",
+    read_only=True,
+    config_source=ConfigSource.DEFAULT_CONFIG,
+    is_default=True,
+    config_type=ConfigType.BOOLEAN,
+)
 
 
 class DescribeConfigsHandler:
@@ -46,7 +61,7 @@ class DescribeConfigsHandler:
 
     def _describe(self, message: DescribeConfigsRequest) -> Steps[DescribeConfigsResponse]:
         room = MAX_RESPONSE_BYTES
-        plain: dict[str, _Config] = {}
+        plain: dict[int | None, dict[str, _Config]] = {}
         results = {}
         for resource in message.resources:
             # A resource of five bytes has a description of many kilobytes, so repetitions are dropped.
@@ -59,9 +74,17 @@ class DescribeConfigsHandler:
         return DescribeConfigsResponse(results=list(results.values()))
 
     def _result(
-        self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config], room: int
+        self,
+        resource: _Resource,
+        message: DescribeConfigsRequest,
+        plain: dict[int | None, dict[str, _Config]],
+        room: int,
     ) -> _Result:
-        """Describe a resource if `room` is left. `plain` caches the configs of topics without overrides."""
+        """Describe a resource if `room` is left.
+
+        `plain` caches the configs of topics without overrides, by their `default_min_isr`.
+        """
+        image = self._context.metadata.image
         code = ErrorCode.NONE
         text = None
         configs: list[_Config] = []
@@ -69,15 +92,18 @@ class DescribeConfigsHandler:
         asked = resource.resource_name
         if room <= 0:
             return _Result(ErrorCode.POLICY_VIOLATION, _TOO_LARGE, kind, asked)
+        topic = image.topics.get(asked) if kind == ConfigResourceType.TOPIC else None
         try:
-            if kind == ConfigResourceType.TOPIC and not self._has_own_configs(asked):
-                if not plain:
-                    plain.update(self._configs(self._resolve(kind, asked), message))
-                described = plain
+            if topic is not None and not image.configs.topic(asked):
+                if topic.default_min_isr not in plain:
+                    plain[topic.default_min_isr] = self._configs(self._resolve(kind, asked), message)
+                described = plain[topic.default_min_isr]
             else:
                 described = self._configs(self._resolve(kind, asked), message)
             wanted = set(resource.configuration_keys or ())  # an empty list means all keys
             configs = [config for name, config in described.items() if not wanted or name in wanted]
+            if AWAITS_REPLICAS in wanted and topic is not None and awaits_replicas(image, topic):
+                configs.append(_AWAITS_REPLICAS)
         except KafkaError as error:
             code = error.code
             text = error.message or None
@@ -88,11 +114,6 @@ class DescribeConfigsHandler:
             resource_name=resource.resource_name,
             configs=configs,
         )
-
-    def _has_own_configs(self, topic: str) -> bool:
-        """Whether a topic has overrides, or does not exist."""
-        image = self._context.metadata.image
-        return topic not in image.topics or bool(image.configs.topic(topic))
 
     def _configs(
         self, resolved: Mapping[str, ResolvedConfig], message: DescribeConfigsRequest
@@ -110,7 +131,10 @@ class DescribeConfigsHandler:
             if name == "":
                 return resolve_cluster_defaults(image.configs.cluster_defaults)
             check_broker_id(context.node_id, name)
-            return resolve_broker(context.configuration.layers(image))
+            layers = context.configuration.layers(image)
+            if has_safe_factor(image):  # tools such as Debezium create their topics with this value
+                layers = layers._replace(defaults={DEFAULT_FACTOR: str(possible_factor(image))})
+            return resolve_broker(layers)
         if kind == ConfigResourceType.BROKER_LOGGER:
             return describe_loggers(context.node_id, name)
         if kind == ConfigResourceType.CLIENT_METRICS:

@@ -23,6 +23,7 @@ from logstore.disk.storage import StorageError
 from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
+from metadata.durability import DEFAULT_FACTOR, MIN_ISR, possible_factor
 from metadata.image import MetadataImage, TopicImage
 from replication.holds import RetentionHold
 from replication.leader import LeaderRole
@@ -215,10 +216,25 @@ class DeadLetterWriter:
     async def _create(self, name: str) -> None:
         largest = min(self._replica.log.config.max_message_bytes + ROOM_FOR_HEADERS, 2**31 - 1)
         values = {_ENABLE: "true", "message.timestamp.type": "CreateTime", "max.message.bytes": str(largest)}
-        topic = NewTopic(name, configs=tuple(ConfigEntry(*each) for each in values.items()))
+        image = self._broker.metadata.image
+        own_min_isr = int(image.configs.topic(self._replica.topic).get(MIN_ISR, 1))
+        if own_min_isr > 1:
+            values[MIN_ISR] = str(own_min_isr)
+        configs = tuple(ConfigEntry(*item) for item in values.items())
+        topic = NewTopic(name, replication_factor=self._factor(image), configs=configs)
         reply = await self._broker.controller.call(CreateTopics((topic,)), CREATION_TIMEOUT)
         assert isinstance(reply, CreateTopicsReply)
         (result,) = reply.topics
         if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             raise KafkaError(ErrorCode(result.error_code), result.error_message or "")
         await self._broker.metadata.wait_until(lambda image: name in image.topics, CREATION_TIMEOUT)
+
+    def _factor(self, image: MetadataImage) -> int:
+        """The replication factor of the records' topic, if that is above the default; else -1."""
+        configuration = self._broker.configuration
+        default = possible_factor(image)
+        if configuration.is_set(DEFAULT_FACTOR):
+            default = configuration.number(DEFAULT_FACTOR)
+        partition = image.topics.partition(self._replica.topic, self._replica.index)
+        factor = 0 if partition is None else partition.target_factor
+        return factor if factor > default else -1
