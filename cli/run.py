@@ -130,11 +130,15 @@ def node_config(start: Start) -> NodeConfig:
     check_directories(start)
     if IMAGE_ROOT not in start.machine.environment:
         return _config_of(start)
-    from cli.image.directories import directory_warnings
+    from cli.image.directories import directory_warnings, disposable_directories
 
     warnings = directory_warnings(start)
     config = _config_of(start)
-    return msgspec.structs.replace(config, warnings=(*config.warnings, *warnings))
+    return msgspec.structs.replace(
+        config,
+        warnings=(*config.warnings, *warnings),
+        disposable_log_dirs=disposable_directories(config.log_dirs, start.machine.environment),
+    )
 
 
 def _config_of(start: Start) -> NodeConfig:

@@ -88,6 +88,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
     `log_dirs` are the ids of its working log directories, none if the broker did not report them.
     `cordoned_log_dirs` take no new replicas (KIP-1066). `offline_log_dirs` have failed, and may return.
     `process_of` is the id of the node that runs this broker as a further process (`metadata.machines`).
+    `disposable_log_dirs` end with the broker's container, so no partition waits for their return.
     """
 
     broker_id: int
@@ -103,6 +104,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
     cordoned_log_dirs: tuple[UUID, ...] = ()
     offline_log_dirs: tuple[UUID, ...] = ()
     process_of: int | None = None
+    disposable_log_dirs: tuple[UUID, ...] = ()
 
     @property
     def machine(self) -> int:

@@ -85,6 +85,7 @@ class RegisterBrokerRecord(msgspec.Struct, frozen=True):
 
     `broker_epoch` is the original offset of this record. Registering the same incarnation again keeps epoch
     and state. `log_dirs` are the ids of the working log directories (KIP-858); see `BrokerLogDirsRecord`.
+    The loss of the `disposable_log_dirs` is accepted in advance. Releases before 0.22.0 ignore that field.
     """
 
     broker_id: int
@@ -101,6 +102,7 @@ class RegisterBrokerRecord(msgspec.Struct, frozen=True):
     offline_log_dirs: tuple[UUID, ...] = ()
     cordoned_log_dirs: tuple[UUID, ...] = ()
     process_of: int | None = None
+    disposable_log_dirs: tuple[UUID, ...] = ()
 
 
 class UnregisterBrokerRecord(msgspec.Struct, frozen=True):

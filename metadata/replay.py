@@ -445,6 +445,7 @@ class _Draft:
                 cordoned_log_dirs=record.cordoned_log_dirs,
                 offline_log_dirs=record.offline_log_dirs,
                 process_of=record.process_of,
+                disposable_log_dirs=record.disposable_log_dirs,
             ),
         )
 

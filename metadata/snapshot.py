@@ -163,6 +163,7 @@ def _broker_records(image: MetadataImage) -> Iterator[MetadataRecord]:
             offline_log_dirs=broker.offline_log_dirs,
             cordoned_log_dirs=broker.cordoned_log_dirs,
             process_of=broker.process_of,
+            disposable_log_dirs=broker.disposable_log_dirs,
         )
 
 

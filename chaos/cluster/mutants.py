@@ -229,9 +229,9 @@ def _read_partition_metadata_only(storage: Storage, directory: str) -> TopicIds:
     return TopicIds(None, read_topic_id(storage, directory))
 
 
-def _change_no_partition(view: View, *_: object, **__: object) -> Generator[Any, View, View]:
+def _change_no_partition(view: View, *_: object, **__: object) -> Generator[Any, View, tuple[View, int]]:
     yield from ()
-    return view
+    return view, 0
 
 
 def _load_unchecked(storage: Storage, directory: str, base_offset: int, **_: bool) -> AbortedTransactions:

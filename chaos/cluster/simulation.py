@@ -54,7 +54,13 @@ from chaos.cluster.clients.workers import LastReaderOfTasks, LastWorker, QueueCr
 from chaos.cluster.conditions import draw_rates, draw_shape, with_rare_clients, with_rare_faults, with_trial
 from chaos.cluster.directories import FailingDirectories, has_several_disks
 from chaos.cluster.faults import Faults
-from chaos.cluster.follow_ups import FollowUp, leftover_throttles, stranded_partitions
+from chaos.cluster.follow_ups import (
+    DELIBERATION,
+    FollowUp,
+    leftover_throttles,
+    stranded_partitions,
+    without_their_disks,
+)
 from chaos.cluster.machines.disconnects import disconnect_node
 from chaos.cluster.machines.loops import Simulator
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
@@ -71,7 +77,7 @@ from chaos.simulation.network import NetworkConditions
 from chaos.simulation.page_cache import ForgetfulCache
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
-from kafkawire.aliases import TopicIdPartition
+from kafkawire.aliases import PartitionName, TopicIdPartition
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 from metadata.image import MetadataImage
 from replication.partition import LocalReplica
@@ -186,6 +192,7 @@ class ClusterHistory:
         )
         self._clients: list[SimulatedClient] = []
         self._following_up: FollowUp | None = None
+        self._without_disk_since: dict[PartitionName, float] = {}
 
     def _new_invariants(self) -> ReplicationInvariants:
         return ReplicationInvariants(self, self.trace, cleaner_runs=self._shape.compacts)
@@ -291,7 +298,7 @@ class ClusterHistory:
             self._faults.heal()
             for client in self._clients:
                 client.stop()
-            self._await("a client does not finish", 60.0, lambda: all(each.done for each in self._clients))
+            self._await("a client does not finish", 60.0, self._have_clients_finished)
             self._check_that_nothing_was_refused()
             self._converge()
             writer = LastWriter(self._context, 97)
@@ -303,6 +310,10 @@ class ClusterHistory:
                 client.start()
             self._await("the final read does not finish", 30.0, lambda: all(each.done for each in last))
         return check(self.recorder.events)
+
+    def _have_clients_finished(self) -> bool:
+        self._accept_lost_disks()
+        return all(client.done for client in self._clients)
 
     def _serves(self) -> bool:
         return all(
@@ -514,8 +525,19 @@ class ClusterHistory:
 
     def _follow_up(self) -> None:
         """Start the operator's client if the cluster needs it, unless that client is still at work."""
+        self._accept_lost_disks()
         stranded = stranded_partitions(self.image, self.invariants, self._machines)
-        throttles = leftover_throttles(self.image)
+        self._call_operator(stranded, leftover_throttles(self.image))
+
+    def _accept_lost_disks(self) -> None:
+        """Have the operator elect leaders for the partitions that have waited a while for a replaced disk."""
+        now = self.simulator.now
+        waiting = without_their_disks(self.image, self._machines)
+        self._without_disk_since = {name: self._without_disk_since.get(name, now) for name in waiting}
+        due = [name for name, since in self._without_disk_since.items() if now - since >= DELIBERATION]
+        self._call_operator(due, throttles=[])
+
+    def _call_operator(self, stranded: list[PartitionName], throttles: list[str]) -> None:
         if (stranded or throttles) and (self._following_up is None or self._following_up.done):
             self._following_up = FollowUp(self._context, FOLLOW_UP, stranded, throttles)
             self._following_up.start()

@@ -16,11 +16,14 @@ from chaos.harness.stores.bucket import RunBucket
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import CREATE_BACKUP, CreateBackup
-from kafkawire.private.call import PrivateCall
+from kafkawire.private.call import Nothing, PrivateCall
+from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kraft.launch.local_cluster import LocalCluster, NodePlan
 from kraft.testing.network.links import Network
 from kraft.testing.observer import Observer
+from metadata.controller.commands.all_commands import ElectionType
 
 CALL_TIMEOUT_MS = 5000
 
@@ -46,6 +49,8 @@ class Stage:
     """Failovers during faults that must cause none. The run goes on, and fails in the end."""
     starved: list[str] = field(default_factory=list)
     """The victims' requests that a fault has held up. These fail the run in the same way."""
+    lost_disks: set[int] = field(default_factory=set)
+    """The nodes that have lost a disk since the cluster was last whole. The operator accepts these losses."""
 
     @property
     def brokers(self) -> list[int]:
@@ -124,10 +129,15 @@ class Stage:
 
         await self.observer.until(is_created)
 
-    async def call[Argument, Reply](self, call: PrivateCall[Argument, Reply], argument: Argument) -> Reply:
-        """Make a private call at any broker. Raises KafkaError, or one of CONNECTION_FAILURES."""
+    async def call[Argument, Reply](
+        self, call: PrivateCall[Argument, Reply], argument: Argument, broker: int | None = None
+    ) -> Reply:
+        """Make a private call, by default at any broker. Raises KafkaError, or one of CONNECTION_FAILURES."""
         request = PrivateCallRequest(call.name, msgspec.json.encode(argument), CALL_TIMEOUT_MS)
-        response = await self.observer.client.call_any(ApiKey.PRIVATE_CALL, request)
+        if broker is None:
+            response = await self.observer.client.call_any(ApiKey.PRIVATE_CALL, request)
+        else:
+            response = await self.observer.client.call(broker, ApiKey.PRIVATE_CALL, request)
         if response.error_code:
             raise KafkaError(ErrorCode(response.error_code), response.error_message or "")
         return call.decode_reply(bytes(response.reply))
@@ -151,6 +161,7 @@ class Stage:
         self.check_that_all_run()
         await self.observer.active_controller()
         await self.observer.until(self._all_report_in_sync)
+        self.lost_disks.clear()
 
     def check_that_all_run(self) -> None:
         """Raises NodeEndedError if a node has exited."""
@@ -160,7 +171,18 @@ class Stage:
 
     async def _all_report_in_sync(self) -> bool:
         self.check_that_all_run()
+        await self._accept_lost_disks()
         return await self.observer.all_report_in_sync(self.brokers, min_topics=1)
+
+    async def _accept_lost_disks(self) -> None:
+        """Elect leaders for the partitions that wait for a lost disk, once all replicas can compete."""
+        for broker in self.lost_disks.intersection(self.brokers):
+            (metadata,) = await self.observer.metadata_of([broker], ())
+            waiting = (await self.call(DESCRIBE_SPACE, Nothing(), broker)).waiting
+            if waiting and len(metadata.brokers) == len(self.brokers):
+                named = [ElectLeadersRequest.TopicPartitions(one.topic, [one.partition]) for one in waiting]
+                request = ElectLeadersRequest(ElectionType.UNCLEAN, named, CALL_TIMEOUT_MS)
+                await self.observer.client.call_any(ApiKey.ELECT_LEADERS, request)
 
 
 def clock_file(directory: Path, node: NodePlan) -> Path:

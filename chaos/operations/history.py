@@ -111,7 +111,10 @@ class OperationsHistory(ClusterHistory):
         self._put_back(right)
 
     def _replace_the_last_leaders_disk(self) -> None:
-        """Kill all brokers in turn. The last to die restarts last, with an empty directory."""
+        """Kill all brokers in turn. The last to die restarts last, with an empty directory.
+
+        The operator then accepts the loss of that disk.
+        """
         *others, last = self._rng.sample(self._brokers(), len(self._brokers()))
         for machine in (*others, last):
             machine.crash(power_lost=False)
@@ -120,6 +123,13 @@ class OperationsHistory(ClusterHistory):
         for machine in others:
             machine.start()
         self._run_for(self._rng.uniform(0.0, 6.0))
+        self._start([last])
+
+        def has_leaders() -> bool:
+            self._accept_lost_disks()
+            return not self.image.topics.leaderless_count
+
+        self._await("a partition gets no leader", START_BOUND, has_leaders)
 
     def _create_a_large_topic(self) -> None:
         """Check that creating thousands of partitions, or their failover, costs no node its role."""

@@ -15,6 +15,7 @@ from cli.image.volumes import (
     Volume,
     choose_beside_setting,
     choose_default,
+    is_disposable,
     refuse_empty_start,
     storage_warnings,
 )
@@ -108,6 +109,15 @@ def directory_warnings(start: Start) -> tuple[str, ...]:
     return tuple(storage_warnings(used, _known_places(root)))
 
 
+def disposable_directories(directories: Sequence[str], environment: Mapping[str, str]) -> tuple[str, ...]:
+    """Those of the directories that are on no volume of the user's; none if the mounts are unknown."""
+    if not mount_table():
+        return ()
+    root = Path(environment[IMAGE_ROOT])
+    home, *places = _places((root / HOME, *directories), root)
+    return tuple(path for path, place in zip(directories, places, strict=True) if is_disposable(place, home))
+
+
 def parse_volumes(table: str, root: Path) -> dict[Path, Volume]:
     """The volumes below `root` in Linux's `mountinfo`, by mount point.
 
@@ -120,6 +130,8 @@ def parse_volumes(table: str, root: Path) -> dict[Path, Volume]:
             continue
         if is_tmpfs:
             volumes[point] = Volume.MEMORY
+        elif _EMPTY_DIR in source:
+            volumes[point] = Volume.OF_POD
         else:
             volumes[point] = Volume.ANONYMOUS if _ANONYMOUS.search(source) else Volume.MOUNTED
     return volumes

@@ -7,10 +7,14 @@ avoid that where they may, and `refuse_empty_start` and `storage_warnings` check
 The image declares one volume, at `/var/lib/kraft`, so an engine mounts something there even if the user has
 not. Any other mount is the user's own. Only a guess from the mount's source tells whether a volume is
 anonymous. That guess may lead to a warning or a refusal, and never chooses a directory.
+
+A broker registers which of its directories are on no volume of the user's (`is_disposable`). No partition
+waits for the return of such a directory.
 """
 
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
+from pathlib import PurePosixPath
 from typing import Final
 
 import msgspec
@@ -33,6 +37,8 @@ class Volume(Enum):
     """A tmpfs, which is empty at each start."""
     ANONYMOUS = auto()
     """A volume that looks as if the engine had made it. `docker compose down` abandons such a volume."""
+    OF_POD = auto()
+    """An emptyDir of Kubernetes, which ends with its pod."""
     MOUNTED = auto()
     """Any other volume or folder."""
 
@@ -64,7 +70,7 @@ class Place(msgspec.Struct, frozen=True):
     @property
     def seems_lasting(self) -> bool:
         """Whether the directory seems to outlive `docker compose down`. This is a guess."""
-        return self.volume is Volume.MOUNTED
+        return self.volume in (Volume.MOUNTED, Volume.OF_POD)
 
 
 class Choice(msgspec.Struct, frozen=True):
@@ -161,6 +167,16 @@ def refuse_empty_start(used: Sequence[Place], known: Sequence[Place], setting: s
         f"{fact}, and this node would start empty in {new}. {remedy}. "
         f"For a new node beside that data, set the variable {START_EMPTY}={new}."
     )
+
+
+def is_disposable(place: Place, home: Place) -> bool:
+    """Whether the directory ends with its container or pod.
+
+    A volume that looks anonymous counts only at `home`, where the engine adds one that nobody has asked for.
+    """
+    if place.volume is Volume.ANONYMOUS:
+        return home.volume is Volume.ANONYMOUS and PurePosixPath(place.path).is_relative_to(home.path)
+    return place.volume is not Volume.MOUNTED
 
 
 def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[str]:

@@ -11,6 +11,7 @@ from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
 MAX_LISTED_STRAYS: Final = 10_000
+MAX_LISTED_WAITING: Final = 10_000
 MAX_LISTED_DAMAGE: Final = 100
 MAX_ASKED_REPLICAS: Final = 100
 MAX_LISTED_RANGES: Final = 1000
@@ -100,10 +101,20 @@ class DirectorySpace(msgspec.Struct, frozen=True):
     """The segments that Apache Kafka has left, from a takeover until their release."""
 
 
+class WaitingPartition(msgspec.Struct, frozen=True):
+    """A partition that is offline, because the broker has started without the directory of its log."""
+
+    topic: str
+    partition: int
+    broker: int
+
+
 class DiskSpace(msgspec.Struct, frozen=True):
-    """The working log directories of a broker."""
+    """The working log directories of a broker, and the partitions that wait for its missing directories."""
 
     directories: tuple[DirectorySpace, ...]
+    waiting: tuple[WaitingPartition, ...] = ()
+    """At most MAX_LISTED_WAITING."""
 
 
 class Stray(msgspec.Struct, frozen=True):

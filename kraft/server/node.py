@@ -589,6 +589,7 @@ class Node:
             rack=config.rack,
             log_dirs=self._identity.uuids(config.log_dirs),
             process_of=config.process_of,
+            disposable_log_dirs=self._identity.uuids(config.disposable_log_dirs),
         )
         clients = ClientSecurity(
             config.network.protocols,

@@ -374,4 +374,5 @@ def _registration(
         offline_log_dirs=offline_directories(previous, command),
         cordoned_log_dirs=tuple(each for each in command.log_dirs if each in cordoned),
         process_of=command.process_of,
+        disposable_log_dirs=command.disposable_log_dirs,
     )

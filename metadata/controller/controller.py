@@ -386,18 +386,20 @@ class Controller:
             self._clocks.check(_machine_of(command), command.wall_ms, now, now_ms)
         if records := brokers.catch_up(view, command):
             view = yield records
+        waiting = 0
         if is_starting:
             lost = not brokers.stopped_cleanly(existing, command)
             leaving = frozenset({command.broker_id})
             with self._as_leaving(leaving):
                 view = yield from withdraw(view, leaving, lost=lost)
-                view = yield from note_missing_logs(view, existing, command, unclean=lost)
+                view, waiting = yield from note_missing_logs(view, existing, command, unclean=lost)
         try:
-            return brokers.register(view, self._sessions, command, now)
+            decision = brokers.register(view, self._sessions, command, now)
         except KafkaError:
             # The previous incarnation made contact meanwhile, and keeps leading.
             yield from elect_for_leaderless(view)
             raise
+        return Decision(decision.records, replace(decision.reply, waiting_partitions=waiting))
 
     def _withdraw(
         self, view: View, leaving: frozenset[int], *, lost: bool = False

@@ -86,8 +86,9 @@ def _check_no_only_copy(image: MetadataImage, node_id: int, endpoint: PeerEndpoi
                 raise KafkaError(
                     ErrorCode.DUPLICATE_BROKER_REGISTRATION,
                     f"node {node_id} had this address, and has the only complete copy of "
-                    f"{topic.name}-{index}. Start that node at any address, or give this node another "
-                    f"address. If that node's disk is lost, start this node with --node-id {node_id}.",
+                    f"{topic.name}-{index}. Mount that node's disk, start that node at any address, or "
+                    f"give this node another address. If that node's disk is lost, start this node with "
+                    f"--node-id {node_id}.",
                 )
 
 

@@ -19,12 +19,15 @@ from metadata.controller.commands.all_commands import (
     ConfigEntry,
     CreateTopics,
     CreateTopicsReply,
+    ElectionType,
+    ElectLeaders,
     IsrMember,
     NewTopic,
     RegisterBroker,
     RegisterBrokerReply,
     ReplicaAssignment,
     Reply,
+    RequestedPartition,
 )
 from metadata.controller.controller import Deciding
 from metadata.controller.decision import ITEMS_PER_STEP, ControllerConfig
@@ -158,6 +161,11 @@ class Cluster:
     def replace_disk(self, broker_id: int, *left: UUID) -> None:
         """Give the broker a new log directory, besides those in `left`, from its next registration."""
         self.disks[broker_id] = (*left, UUID(int=self.disks[broker_id][-1].int + 1000))
+
+    def accept_loss(self, name: str = "t", number: int = 0) -> None:
+        """Elect a leader uncleanly, for a partition that must have been without one."""
+        assert not self.partition(name, number).has_leader
+        self.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition(name, number),)))
 
     def create(self, name: str, *replicas: tuple[int, ...], **configs: str) -> TopicImage:
         """A topic with these replicas; configs with underscores for dots."""

@@ -70,6 +70,8 @@ class FailedDirectory(Nemesis):
             _, directory = self.stage.nodes.plan.log_dirs(self.stage.node(node_id))
             await self.stage.faults.kill(node_id)
             await asyncio.to_thread(put_back, directory, is_empty=self._is_replaced)
+            if self._is_replaced:
+                self.stage.lost_disks.add(node_id)
             await self.stage.faults.restart(node_id)
 
 

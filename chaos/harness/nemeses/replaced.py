@@ -26,7 +26,7 @@ class ReplacedDisk(Nemesis):
     """Kills all brokers, then restarts one with an empty disk before the others.
 
     Half of the time the wiped broker was the last survivor and led every partition. Every acknowledged record
-    is on two of three disks, so the other brokers have it.
+    is on two of three disks, so the other brokers have it. They lead once the operator accepts the loss.
     """
 
     name = "replaced-disk"
@@ -55,6 +55,7 @@ class ReplacedDisk(Nemesis):
         else:
             await asyncio.gather(*map(self.stage.faults.kill, order))
         await asyncio.to_thread(empty, self.stage.home(victim))
+        self.stage.lost_disks.add(victim)
         part = "the last one alive" if is_last else "a leader"
         return f"all brokers; node {victim}, {part}, has lost its disk"
 

@@ -42,6 +42,7 @@ class ChangeVoters(Nemesis):
             await observer.until(self._note_directory)
             await self.stage.faults.kill(victim)
             await asyncio.to_thread(empty, self.stage.home(victim))
+            self.stage.lost_disks.add(victim)
         fates = ["is removed from the voters"] if self._is_removed else []
         fates += ["has lost its disk"] if loses_disk else []
         return f"node {victim}{', the active controller,' if victim == active else ''} {' and '.join(fates)}"

@@ -191,6 +191,8 @@ class NodeConfig(msgspec.Struct, frozen=True):
     """Whether every listener must have TLS, as in a cluster made with `--secure`."""
     process_of: int | None = None
     """The id of the node that runs this broker as a further process."""
+    disposable_log_dirs: tuple[str, ...] = ()
+    """Those of `log_dirs` that end with the node's container. Only the image knows any."""
 
     @property
     def is_broker(self) -> bool:

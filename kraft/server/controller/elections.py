@@ -29,7 +29,7 @@ class UncleanReason(StrEnum):
 def unclean_reason(old: PartitionImage, leader: int, image: MetadataImage) -> UncleanReason:
     """The reason for the unclean election of `leader`, which changed the partition `old`."""
     brokers = Brokers(image.brokers, image.brokers.__contains__, image.leader_epoch_floor)
-    if any(member.broker_id == leader and brokers.have_lost(member) for member in old.former_isr):
+    if any(member.broker_id == leader and brokers.lack(member) for member in old.former_isr):
         return UncleanReason.LOG_LOST
     latest = (*old.isr, *(member.broker_id for member in old.former_isr), *old.last_known_elr)
     was_complete = latest[:1] == (leader,) or leader in old.unclean_elr

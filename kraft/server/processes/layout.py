@@ -71,6 +71,7 @@ def _config_of(node: NodeConfig, number: int, controller: Address) -> NodeConfig
         cluster=cluster,
         network=network,
         log_dirs=log_dirs,
+        disposable_log_dirs=tuple(folder_of(path, number) for path in node.disposable_log_dirs),
         metadata_dir=metadata_dir,
         settings={**node.settings, "console.enable": False},
         static={**node.static, **shown},

@@ -172,6 +172,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     """The id of the node that runs this broker as a further process. Needs `Level.QUEUES`."""
     wall_ms: int | None = None
     """The broker's clock; see `metadata.controller.clocks`."""
+    disposable_log_dirs: tuple[UUID, ...] = ()
+    """Those of `log_dirs` that end with the broker's container. No partition waits for their return."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):
@@ -182,6 +184,8 @@ class RegisterBrokerReply(msgspec.Struct, frozen=True):
     """Number of log directories that the previous registration had and this registration lacks."""
     is_older_copy: bool = False
     """Whether the clean shutdown marker predates the previous registration, as in a restored backup."""
+    waiting_partitions: int = 0
+    """Number of partitions that stay offline for a directory that this broker had, at any earlier start."""
 
 
 class ShortenedLog(NamedTuple):

@@ -14,6 +14,8 @@ existing partitions follow these rules:
 - If both sets are empty, the partition waits until the last ISR member returns with its disk (`former_isr`).
   If the topic allows it, any replica with a log ends the wait. The best log is then elected (`best_copy`).
   Both cases may lose records, as the recovery state shows.
+- No replica is elected in place of a copy in a missing log directory, unless the topic allows unclean
+  elections, or an operator asks for one.
 - At `eligible.leader.replicas.version` 0, only the last members of an empty ISR are eligible. Kafka keeps the
   last member in the ISR instead.
 """
@@ -26,7 +28,13 @@ import msgspec
 from msgspec.structs import replace
 
 from metadata.controller.decision import TopicRules
-from metadata.controller.partitions.former_isr import Brokers, former_isr, last_copy, with_copies
+from metadata.controller.partitions.former_isr import (
+    Brokers,
+    former_isr,
+    last_copy,
+    needed_copies,
+    with_copies,
+)
 from metadata.controller.partitions.replica_moves import (
     ReplicaSets,
     assignment_of,
@@ -121,6 +129,8 @@ def change_partition(
         state = state._replace(last_known=(partition.leader,))
     if len(state.isr) < enough and (change.lost or partition.unclean_elr):
         state = state._replace(unclean_elr=_unclean_elr(partition, state, change.lost))
+    if change.election is Election.FORCED and state.leader != NO_LEADER:
+        state = _without_missing(state, brokers)
     if state.former:
         state = state._replace(former=tuple(each for each in state.former if each.broker_id not in state.isr))
     return _record(topic_id, number, partition, state, brokers.epoch_floor)
@@ -155,6 +165,13 @@ def _unclean_elr(partition: PartitionImage, state: _State, lost: frozenset[int])
     return tuple(each for each in state.assignment.replicas if each in unclean and each not in state.isr)
 
 
+def _without_missing(state: _State, brokers: Brokers) -> _State:
+    """An operator has accepted the loss of the missing copies, so no later election waits for them."""
+    missing = {member.broker_id for member in state.former if brokers.miss(member)}
+    unclean_elr = tuple(replica for replica in state.unclean_elr if replica not in missing)
+    return state._replace(unclean_elr=unclean_elr)
+
+
 def _elect(
     partition: PartitionImage, state: _State, change: Change, rules: TopicRules, brokers: Brokers
 ) -> _State:
@@ -176,6 +193,9 @@ def _elect(
         others = {*state.isr, *state.elr} - {leader}
         elr = tuple(replica for replica in replicas if replica in others)
         return state._replace(isr=(leader,), elr=elr, leader=leader)
+    accepts_loss = rules.unclean or change.election is Election.FORCED
+    if not accepts_loss and any(map(brokers.miss, needed_copies(state.former, partition.unclean_elr))):
+        return state._replace(leader=NO_LEADER)
     last = _elected_with_loss(partition, state, change.election, brokers)
     if last is not None and change.best_log != NO_LEADER:
         last = change.best_log

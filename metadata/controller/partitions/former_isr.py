@@ -3,10 +3,14 @@
 A replica that left the ISR later had more records, so the partition waits for the last to leave. That replica
 leads unless another has a better log (see `best_copy`).
 
-A broker that returns without the log has lost its copy (see `reported_logs`). The previous replica in the
-ranking is then next. Replicas that were never in the ISR come last, and not at all while a reassignment could
-remove a missing disk. Nothing ranks those replicas among themselves, so the partition waits for all of them.
-If all copies are lost, any replica leads with an empty log.
+A broker that returns without one of its log directories *misses* the copies there (see `reported_logs`). The
+disk may be merely unmounted, so a partition that needs such a copy waits until the directory returns, or
+until somebody accepts the loss (`awaited_copies`).
+
+A copy is *lost* if its directory has returned without the log, or if its loss was accepted in advance. The
+previous replica in the ranking is then next. Replicas that were never in the ISR come last. Nothing ranks
+those replicas among themselves, so the partition waits for all of them. If all copies are lost, any replica
+leads with an empty log.
 
 The logs of an unregistered broker are not lost, since the broker may rejoin. Neither are the logs in an
 offline log directory.
@@ -34,12 +38,14 @@ class Brokers(NamedTuple):
     may_lead: Callable[[int], bool]
     epoch_floor: int
 
-    def have_lost(self, member: FormerMember) -> bool:
-        """Whether the replica's log is known to be gone."""
+    def miss(self, member: FormerMember) -> bool:
+        """Whether the replica's broker has started without the directory of the log, which may return."""
         broker = self.registered.get(member.broker_id)
-        return member.log_dirs == LOST or not has_directories(
-            member.log_dirs, broker.all_log_dirs if broker else ()
-        )
+        return broker is not None and is_missing(member, broker.all_log_dirs)
+
+    def lack(self, member: FormerMember) -> bool:
+        """Whether the replica's log is known to be lost or missing."""
+        return member.log_dirs == LOST or self.miss(member)
 
     def without(self, offline: Sequence[int]) -> Brokers:
         """The brokers of a partition whose `offline` replicas cannot lead."""
@@ -54,6 +60,30 @@ def brokers_of(view: View) -> Brokers:
 def has_directories(before: Sequence[UUID], now: Sequence[UUID]) -> bool:
     """Whether a broker still has all its former log directories; True if either list is unknown."""
     return not before or not now or set(before) <= set(now)
+
+
+def is_missing(member: FormerMember, directories: Sequence[UUID]) -> bool:
+    """Whether a copy that is not lost lies outside these log directories of its broker."""
+    return member.log_dirs != LOST and not has_directories(member.log_dirs, directories)
+
+
+def needed_copies(members: Sequence[FormerMember], unclean_elr: Sequence[int]) -> list[FormerMember]:
+    """The copies that may each be the last one with a committed record, while no replica is eligible.
+
+    These are the best-ranked copy, and each copy that was complete when its broker stopped. For example,
+    brokers 1 and 2 are in sync. Broker 1 stops and returns without its disk, and broker 2 loses the end of
+    its log with its power. Broker 2 ranks first, but only the disk of broker 1 has all records.
+    """
+    copies = [member for member in members if member.log_dirs != LOST]
+    return [member for member in copies if member is copies[0] or member.broker_id in unclean_elr]
+
+
+def awaited_copies(partition: PartitionImage, brokers: Brokers) -> list[int]:
+    """The replicas for whose missing directories a partition waits, unless its topic accepts a loss."""
+    if partition.isr or partition.elr:
+        return []
+    needed = needed_copies(partition.former_isr, partition.unclean_elr)
+    return [member.broker_id for member in needed if brokers.miss(member)]
 
 
 def former_isr(
@@ -89,23 +119,18 @@ def _last_known(partition: PartitionImage) -> list[FormerMember]:
 def last_copy(
     partition: PartitionImage, members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers
 ) -> int | None:
-    """The replica with the most complete log if it may lead now; None while the partition has to wait."""
+    """The best-ranked replica that has its log, if it may lead now; None while the partition has to wait."""
     members = members or [each for each in _last_known(partition) if each.broker_id in replicas]
     if not members:
         return None
     copies = with_copies(members, replicas, brokers)
-    is_reassigned = partition.adding or partition.removing or tuple(replicas) != partition.replicas
-    may_return = any(member.log_dirs != LOST for member in members)
-    if copies and all(map(brokers.have_lost, members)):
-        if is_reassigned and may_return:
-            return None  # an election could complete the move, and remove a disk that is merely unmounted
-        if not all(map(brokers.may_lead, copies)):
-            return None
+    if all(map(brokers.lack, members)) and not all(map(brokers.may_lead, copies)):
+        return None
     return next(filter(brokers.may_lead, copies[:1] or replicas), None)
 
 
 def with_copies(members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers) -> list[int]:
-    """The replicas whose logs are not known to be lost, most recent ISR members first."""
-    lost = {member.broker_id for member in members if brokers.have_lost(member)}
+    """The replicas whose logs are not known to be lost or missing, most recent ISR members first."""
+    lacking = {member.broker_id for member in members if brokers.lack(member)}
     ranked = dict.fromkeys((*(member.broker_id for member in members), *replicas))
-    return [replica for replica in ranked if replica not in lost]
+    return [replica for replica in ranked if replica not in lacking]

@@ -18,7 +18,7 @@ from metadata.controller.decision import (
     step_is_full,
 )
 from metadata.controller.partitions.election import Change, Election, change_partition
-from metadata.controller.partitions.former_isr import brokers_of, with_copies
+from metadata.controller.partitions.former_isr import awaited_copies, brokers_of, with_copies
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
 from metadata.controller.topics.assignment import check_replica_list
 from metadata.controller.topics.origins import placed_by_user
@@ -100,8 +100,9 @@ def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> Partitio
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "No partition reassignment is in progress.")
     partition = entry.partition
     originals = present.original
-    copies = with_copies(partition.former_isr, partition.replicas, brokers_of(view))
-    complete = {*partition.isr, *partition.elr} or set(copies[:1])
+    brokers = brokers_of(view)
+    copies = with_copies(partition.former_isr, partition.replicas, brokers)
+    complete = {*partition.isr, *partition.elr} or set(awaited_copies(partition, brokers) or copies[:1])
     unclean = view.rules(entry.topic.name).unclean
     if complete and complete.isdisjoint(originals) and not unclean:
         raise KafkaError(

@@ -8,9 +8,13 @@ Each former ISR member is tied to the log directories in which its copy may lie.
 
 - at hand, if the broker shows the log and has those directories;
 - offline, if one of those directories has failed. The copy keeps its rank, and no empty log replaces it;
-- lost otherwise: until a missing directory returns, or for good if no directory is missing.
+- missing, if the broker has started without one of those directories. The copy keeps its rank too. The broker
+  creates an empty log, which copies a leader's records but does not count in an election;
+- lost for good, if the directories are there without the log. So is a copy in a missing directory that the
+  broker had registered as disposable.
 """
 
+from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Sequence
 from hashlib import blake2b
 from typing import Final
@@ -21,7 +25,13 @@ from msgspec.structs import replace
 from metadata.controller.commands.all_commands import BrokerHeartbeat, RegisterBroker
 from metadata.controller.decision import View, step_is_full
 from metadata.controller.partitions.bulk_changes import find_in_steps
-from metadata.controller.partitions.former_isr import LOST, has_directories
+from metadata.controller.partitions.former_isr import (
+    LOST,
+    brokers_of,
+    has_directories,
+    is_missing,
+    needed_copies,
+)
 from metadata.controller.partitions.partitions import remove_brokers
 from metadata.image import BrokerImage, PartitionImage, TopicImage
 from metadata.partition_records import gathered
@@ -52,19 +62,22 @@ def offline_directories(previous: BrokerImage | None, command: RegisterBroker) -
 
 def note_missing_logs(
     view: View, previous: BrokerImage | None, command: RegisterBroker, *, unclean: bool
-) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Mark each copy that the registration does not list as offline or lost.
+) -> Generator[Sequence[MetadataRecord], View, tuple[View, int]]:
+    """Mark each copy that the registration does not list as offline, missing or lost.
 
     If a directory is missing, each copy is tied to the directory that shows the log, or else to the missing
     directories. If a directory is new, the only copy of a log is tied to that directory too, and may move
     there. A lost copy stays lost: the previous process may have created an empty log in its place. The view
-    must list the broker as leaving.
+    must list the broker as leaving. Also returns the number of partitions that wait for a missing directory.
     """
     if command.logs is None:
-        return view
+        return view, 0
     broker_id = command.broker_id
     working = command.log_dirs
     known = (*working, *offline_directories(previous, command))
+    before = () if previous is None else previous.all_log_dirs
+    disposed = set() if previous is None else set(previous.disposable_log_dirs).difference(known)
+    waiting: Counter[str] = Counter()
     listed = {
         directory: {digests[start : start + _DIGEST_BYTES] for start in range(0, len(digests), _DIGEST_BYTES)}
         for directory, digests in zip(working, command.logs, strict=False)
@@ -84,10 +97,16 @@ def note_missing_logs(
             if has_one_copy and not has_directories(working, tied):
                 return _with_member(partition, FormerMember(broker_id, tuple(working)))
             return partition
-        if previous is not None and has_directories(tied, previous.all_log_dirs):
-            missing = tuple(each for each in tied if each not in working)
+        # A process that had only some of the directories may have created an empty log in one of them.
+        if previous is not None and (has_directories(tied, before) or set(tied).isdisjoint(before)):
+            missing = tuple(each for each in tied if each not in working and each not in disposed)
             tied = tuple(each for each in showing if each in tied) or missing
-            partition = _with_member(partition, FormerMember(broker_id, tied))
+        if not tied:
+            return _without_copy(partition, broker_id)
+        member = FormerMember(broker_id, tied)
+        partition = _with_member(partition, member)
+        if is_missing(member, known) and _cannot_do_without(partition, member):
+            waiting[topic.name] += 1
         is_offline = has_directories(tied, known) and not has_directories(tied, working)
         return _with_offline(partition, broker_id, is_offline=is_offline)
 
@@ -100,20 +119,30 @@ def note_missing_logs(
         lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr or each.offline],
         view.image.topics.under(broker_id),
     )
-    return (yield from _revise_all(view, broker_id, selected, revise))
+    view = yield from _revise_all(view, broker_id, selected, revise)
+    return view, sum(count for name, count in waiting.items() if not view.rules(name).unclean)
+
+
+def _cannot_do_without(partition: PartitionImage, member: FormerMember) -> bool:
+    has_complete_replica = bool(partition.isr or partition.elr)
+    return not has_complete_replica and member in needed_copies(partition.former_isr, partition.unclean_elr)
 
 
 def note_shortened_logs(
     view: View, command: BrokerHeartbeat
 ) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Rank each shortened log behind the other copies with all committed records. An emptied log is lost."""
+    """Rank each shortened log behind the other copies with all committed records. An emptied log is lost.
+
+    The log that stands in for a missing copy says nothing about that copy.
+    """
     by_id = view.image.topics.by_id
+    brokers = brokers_of(view)
     is_empty = {(each.topic_id, each.partition): each.is_empty for each in command.shortened_logs}
 
     def revise(topic: TopicImage, number: int, member: FormerMember | None) -> PartitionImage:
         change = _without_copy if is_empty.get((topic.topic_id, number)) else _behind_complete_copies
         partition = topic.partitions[number]
-        return partition if member is None else change(partition, member.broker_id)
+        return partition if member is None or brokers.miss(member) else change(partition, member.broker_id)
 
     selected = [(number, by_id[topic_id].name) for topic_id, number in is_empty if topic_id in by_id]
     return (yield from _revise_all(view, command.broker_id, selected, revise))

@@ -21,7 +21,7 @@ async def append(client: ClusterClient) -> list[int]:
         return [await (await producer.send("t", b"value", partition=index)) for index in (0, 1)]
 
 
-async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> None:
+async def test_only_the_partition_of_the_missing_directory_waits_and_loses_nothing(tmp_path: Path) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     controller, stale, last = plan.nodes
     kept = tmp_path / "kept"
@@ -37,11 +37,17 @@ async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> Non
         await nodes.stop(stale)
         assert await append(client) == [1, 1]
         await before.stop(last)
-        expected = [2, 1] if (kept / "t-0").exists() else [1, 2]
+        served, waiting = (0, 1) if (kept / "t-0").exists() else (1, 0)
 
         await nodes.start([stale])
-        await OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept}"}).start([last])
-        assert await append(client) == expected
+        without_directory = OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept}"})
+        await without_directory.start([last])
+        assert await PatientObserver(client).leader("t", served) == last.node_id
+        assert (await PatientObserver(client).topic("t")).partitions[waiting].leader == -1
+
+        await without_directory.stop(last)
+        await before.start([last])
+        assert await append(client) == [2, 2]
 
 
 async def test_only_a_directory_that_is_left_out_gives_a_warning(

@@ -141,9 +141,10 @@ def test_a_directory_that_turns_out_read_only_at_the_start_is_offline(machine: M
 
 
 @pytest.mark.parametrize("paths", [(FIRST, SECOND), (FIRST,)])
-def test_a_replaced_or_removed_disk_gives_way_to_the_next_copy(last: Machine, paths: tuple[str, ...]) -> None:
+def test_a_missing_disk_gives_way_once_its_loss_is_accepted(last: Machine, paths: tuple[str, ...]) -> None:
     last.replace_disk(SECOND)
     last.start(paths)
+    last.cluster.accept_loss()
     assert (last.cluster.partition().leader, last.cluster.partition().offline) == (2, ())
     assert last.offsets() == []
     assert last.cluster.partition("safe").leader == 1

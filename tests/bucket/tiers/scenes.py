@@ -10,6 +10,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlte
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest
 from kafkawire.protocol.records.offset_for_leader_epoch import OffsetForLeaderEpochRequest
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kafkawire.records import build_batch, headers
 from kraft.client.admin import Admin
 from metadata.records import ConfigResourceType
@@ -80,7 +81,22 @@ class Scene:
         self.stop(broker)
         self.machines[broker].replace_disk()
         self.machines[broker].start()
+        if len(self.state.replicas) == 1:
+            self.accept_loss()
         self.until_in_sync()
+
+    def accept_loss(self):
+        """Elect a leader uncleanly, once all brokers are back and the partition waits for a disk."""
+        brokers = self.cluster.brokers
+
+        def serve():
+            processes = (self.machines[broker].process for broker in brokers)
+            return all(process.serving for process in processes)
+
+        self.world.until("the brokers do not serve", serve)
+        assert not self.state.has_leader
+        request = ElectLeadersRequest(1, [ElectLeadersRequest.TopicPartitions(TOPIC, [0])], 9000)
+        self.cluster.do(lambda client: client.call_any(ApiKey.ELECT_LEADERS, request))
 
     def ask(self, key, *requests):
         async def ask(client):

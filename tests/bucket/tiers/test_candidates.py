@@ -33,6 +33,7 @@ def waiting_without_disks(brokers):
     for broker in scene.cluster.brokers:
         scene.machines[broker].replace_disk()
         scene.machines[broker].start()
+    scene.accept_loss()
     scene.world.run_for(20)
     assert scene.state.has_leader
     assert isinstance(scene.replicas[0].role, OfflineRole)

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from cli.image.directories import parse_volumes, with_image_directory
+from cli.image.directories import disposable_directories, parse_volumes, with_image_directory
 from cli.image.volumes import (
     Choice,
     Place,
@@ -200,3 +200,26 @@ def test_a_mount_above_a_data_directory_does_not_stop_a_node(
 )
 def test_a_lasting_volume_at_tmp_is_the_users(source: str, volumes: dict[Path, Volume]) -> None:
     assert parse_volumes(f"1 0 8:1 {source} /tmp rw - ext4 /dev/sda1 rw", Path("/")) == volumes
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize(
+    ("source", "point", "kind", "is_disposable"),
+    [
+        ("/docker/volumes/shop/_data", "/elsewhere", "ext4", True),
+        ("/docker/volumes/shop/_data", HOME, "ext4", False),
+        ("/docker/volumes/shop/_data", "/var/lib", "ext4", False),
+        (f"/docker/volumes/{'a' * 64}/_data", HOME, "ext4", True),
+        (f"/exports/{'a' * 64}", f"{HOME}/data", "nfs", False),
+        ("/", HOME, "tmpfs", True),
+        ("/kubelet/pods/1/volumes/kubernetes.io~empty-dir/data", HOME, "ext4", True),
+    ],
+)
+def test_only_a_directory_that_ends_with_its_container_is_disposable(
+    tmp_path, monkeypatch, source, point, kind, is_disposable
+) -> None:
+    (tmp_path / "mounts").write_text(f"1 0 8:1 {source} {tmp_path}{point} rw - {kind} /dev/sda1 rw")
+    monkeypatch.setattr("cli.image.mounts._MOUNT_TABLE", tmp_path / "mounts")
+    directory = f"{tmp_path}{HOME}/data"
+    found = disposable_directories([directory], {"KRAFT_IMAGE_ROOT": str(tmp_path)})
+    assert found == ((directory,) if is_disposable else ())

@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from metadata.controller.commands.all_commands import (
     BrokerHeartbeat,
@@ -145,8 +146,10 @@ def test_replicas_that_were_never_in_sync_are_all_awaited_when_the_last_copy_is_
     cluster.fence(2, 3)
     cluster.create("t", (1, 2, 3))
     cluster.fence(1)
-    cluster.replace_disk(1)
-    start(cluster, 1, early)
+    cluster.now += 60
+    cluster.epochs[1] = cluster.ask(replace(cluster.registration(1), logs=(b"",))).broker_epoch
+    cluster.heartbeat(1)
+    start(cluster, early)
     for broker, epochs in ((1, ""), (early, "0")):
         assert report(cluster, broker, epochs, waited=2 * TIMEOUT) == NO_LEADER
     cluster.register(late)

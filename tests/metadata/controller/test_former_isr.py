@@ -1,4 +1,4 @@
-"""After all replicas die, the last to leave the ISR leads, unless its disk was replaced."""
+"""After all replicas die, the last to leave the ISR leads, unless its log is lost."""
 
 import pytest
 from msgspec.structs import replace
@@ -142,6 +142,7 @@ def test_an_empty_disk_does_not_win_over_full_copies(cluster, min_isr):
     come_back(cluster, 1, 2)
     assert cluster.partition().leader == NO_LEADER, "3 may come back with all of its log"
     come_back(cluster, 3)
+    cluster.accept_loss()
     partition = cluster.partition()
     assert (partition.leader, partition.isr, partition.recovering) == (2, (2,), True)
 
@@ -173,6 +174,7 @@ def test_one_of_two_disks_replaced_is_as_bad_and_one_more_is_harmless(cluster):
     cluster.fence(1, 2, 3)
     cluster.replace_disk(3, cluster.disks[3][0])
     come_back(cluster, 1, 2, 3)
+    cluster.accept_loss()
     assert cluster.partition().leader == 2
 
 
@@ -186,15 +188,17 @@ def test_a_copy_that_was_begun_anew_is_not_taken_for_the_old_one(cluster):
     come_back(cluster, 3)
     assert cluster.partition().leader == NO_LEADER
     come_back(cluster, 1)
+    cluster.accept_loss()
     assert cluster.partition().leader == 1
 
 
-def test_when_all_disks_were_replaced_the_partition_begins_anew(cluster):
+def test_when_all_disks_were_replaced_the_partition_can_begin_anew(cluster):
     everybody_dies(cluster, 2, 1, 2, 3)
     for broker in (1, 2, 3):
         assert cluster.partition().leader == NO_LEADER
         cluster.replace_disk(broker)
         come_back(cluster, broker)
+    cluster.accept_loss()
     assert cluster.partition().leader != NO_LEADER
 
 
@@ -205,8 +209,7 @@ def test_a_replica_that_was_down_at_the_creation_leads_when_all_other_copies_are
     cluster.fence(3)
     come_back(cluster, *absent)
     assert cluster.partition().leader == NO_LEADER, "3 may come back with all of its log"
-    cluster.replace_disk(3)
-    come_back(cluster, 3)
+    come_back_with(cluster, 3)
     assert (cluster.partition().leader, cluster.partition().recovering) == (2, True)
 
 
@@ -251,14 +254,6 @@ def test_a_reassignment_goes_on_when_all_copies_are_gone_for_good(cluster):
     cluster.fence(1, 2)
     for broker in (1, 2):
         come_back_with(cluster, broker)
-    assert cluster.partition().leader == 3
-
-
-def test_the_only_replica_begins_anew_on_its_new_disk(cluster):
-    cluster.create("t", (3,))
-    cluster.fence(3)
-    cluster.replace_disk(3)
-    come_back(cluster, 3)
     assert cluster.partition().leader == 3
 
 
@@ -356,5 +351,6 @@ def test_only_the_logs_of_a_lost_directory_are_lost_and_they_stay_lost(cluster, 
         cluster.epochs[3] = cluster.ask(replace(cluster.registration(3), logs=(found,))).broker_epoch
     cluster.heartbeat(3)
     come_back(cluster, 2)
+    cluster.accept_loss()
     leaders = [cluster.partition("t", index).leader for index in range(partitions)]
     assert leaders == [2] + [3] * (partitions - 1)

@@ -42,6 +42,10 @@ def test_an_unclean_election_names_partition_leader_and_reason(
     for broker in new_disks:
         cluster.replace_disk(broker)
     come_back(cluster, elections, *returning)
+    if new_disks:
+        before = cluster.image
+        cluster.accept_loss()
+        elections.note(MetadataDelta(before, cluster.image), cluster.now)
     assert lines(caplog) == [f"partition.unclean_election partition=t-0 leader={leader} reason={reason}"]
     assert {each: count for each, count in elections.unclean.items() if count} == {reason: 1}
 

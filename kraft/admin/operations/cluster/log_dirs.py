@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from kafkawire.private.disks import DESCRIBE_SPACE, DamagedLog, DirectorySpace, TruncatedLog
+from kafkawire.private.disks import DESCRIBE_SPACE, DamagedLog, DirectorySpace, TruncatedLog, WaitingPartition
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsResponse
 from kraft.admin.operations.errors import FailureKind, OperationError, refusal
 from kraft.admin.operations.requests import ask_knowing_brokers
@@ -55,10 +55,14 @@ class BrokerDirectory(msgspec.Struct, frozen=True):
 
 
 class DirectoryList(msgspec.Struct, frozen=True):
-    """Directories by broker, and the reasons for missing brokers."""
+    """Directories by broker, and the reasons for missing brokers.
+
+    `waiting` has the partitions that are offline until a directory returns which a broker no longer has.
+    """
 
     directories: tuple[BrokerDirectory, ...] = ()
     gaps: tuple[str, ...] = ()
+    waiting: tuple[WaitingPartition, ...] = ()
 
 
 async def list_log_dirs(
@@ -79,7 +83,8 @@ async def list_log_dirs(
         for broker in chosen
         for each in asked.responses[broker].results
     )
-    return DirectoryList(directories, told.gaps if brokers else asked.gaps + told.gaps)
+    waiting = tuple(partition for reply in told.responses.values() for partition in reply.waiting)
+    return DirectoryList(directories, told.gaps if brokers else asked.gaps + told.gaps, waiting)
 
 
 def _with_space(directory: BrokerDirectory, space: DirectorySpace | None) -> BrokerDirectory:

@@ -8,6 +8,7 @@ import msgspec
 
 from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import UnsupportedClient
+from kafkawire.private.disks import WaitingPartition
 from kafkawire.private.load import BrokerLoad
 from kafkawire.private.mirrors import MirrorState
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
@@ -101,6 +102,7 @@ class Evidence(msgspec.Struct, frozen=True):
     connectors: ConnectorCheck = ConnectorCheck()
     damage: Sequence[PartitionDamage] = ()
     """The comparison of the replicas, for the partitions with damage in `directories`."""
+    waiting_for_disks: Sequence[WaitingPartition] = ()
 
     @property
     def mirrored_topics(self) -> set[str]:

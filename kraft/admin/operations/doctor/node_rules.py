@@ -9,7 +9,14 @@ from msgspec.structs import replace
 
 from kraft.admin.operations.cluster.diagnosis import MAX_NAMED_APART, named_brokers, shared_rack
 from kraft.admin.operations.cluster.overview import NodeOverview, count_machines
-from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
+from kraft.admin.operations.doctor.findings import (
+    Evidence,
+    Finding,
+    Severity,
+    partly_covered,
+    topic_flags,
+    topics_advice,
+)
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size, format_time
 
@@ -174,6 +181,23 @@ def disks(evidence: Evidence) -> Iterator[Finding]:
         summary = f"{counted(len(full), 'disk')} more than {limit} % full: a full disk {effect}."
         advice = "Add space, or move replicas away. A lower retention also frees space, but deletes records."
         yield Finding("disk-full", severity, summary, subjects, advice, "kraft topics list --sort size")
+
+
+def missing_disks(evidence: Evidence) -> Iterator[Finding]:
+    """Finds partitions that wait for a log directory without which a broker has started."""
+    waiting = evidence.waiting_for_disks
+    if not waiting:
+        return
+    subjects = tuple(dict.fromkeys(f"{entry.topic}-{entry.partition}" for entry in waiting))
+    topics = [entry.topic for entry in waiting]
+    brokers = named_brokers({entry.broker for entry in waiting})
+    summary = f"{counted(len(subjects), 'partition')} offline: a log directory of {brokers} is missing."
+    advice = (
+        "Mount the disk or correct log.dirs, and restart the broker: no record is then lost. "
+        "If the disk is gone, accept the loss of the records that only it had with an unclean election."
+    )
+    command = f"kraft elect --unclean {topic_flags(topics)}"
+    yield Finding("disk-missing", "critical", summary, subjects, topics_advice(advice, topics), command)
 
 
 def reserves(evidence: Evidence) -> Iterator[Finding]:

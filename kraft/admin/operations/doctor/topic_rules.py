@@ -42,12 +42,15 @@ def replicas(evidence: Evidence) -> Iterator[Finding]:
         yield Finding("unknown-partitions", "warning", summary, (), advice, "kraft cluster")
     adding = {each.key: each.adding for each in evidence.moves}
     restoring = {each.name for each in evidence.backup.topics if each.is_restoring}
+    explained = {(entry.topic, entry.partition) for entry in evidence.waiting_for_disks}  # by `disk-missing`
     overview = evidence.overview
     worse = overview.under_replicated - sum(each.state == "under-replicated" for each in overview.lagging)
     for state in CONSEQUENCES:
         found = [each for each in evidence.overview.lagging if each.state == state]
         severity: Severity = "critical"
-        if state == "under-replicated":
+        if state == "offline":
+            found = [entry for entry in found if (entry.topic, entry.partition) not in explained]
+        elif state == "under-replicated":
             severity = "warning"
             found = [
                 each

@@ -30,6 +30,11 @@ from replication.leaderless import LeaderlessReplicas
 _RETRY_BACKOFF = 0.05
 _REJOIN_KEY = "broker.rejoin.epoch"
 """The controller names this key only to a removed broker. Its error codes have other causes too."""
+_CHECK_MOUNTS = "Unless you have changed the disks on purpose, check log.dirs and the mounts."
+_MOUNT_OR_ACCEPT = (
+    "Mount the disk or correct log.dirs, and restart the broker. If the disk is gone, accept the loss with "
+    "`kraft elect --unclean --execute`."
+)
 
 LEAVING_INTERVAL = 0.05
 """Seconds between the heartbeats of a broker that shuts down."""
@@ -137,13 +142,13 @@ class BrokerLifecycle:
             assert isinstance(reply, RegisterBrokerReply)
             self._controller.broker_epoch = reply.broker_epoch
             self._events.info("broker.registered", epoch=reply.broker_epoch)
-            if reply.missing_log_dirs:
+            if reply.missing_log_dirs or reply.waiting_partitions:
                 self._events.warning(
                     "broker.log_dirs_missing",
                     directories=reply.missing_log_dirs,
-                    reason="a log directory of the previous start is empty or not in log.dirs, "
-                    "so its replicas start empty",
-                    advice="Unless you replaced or removed a disk, check log.dirs and the mounts.",
+                    offline_partitions=reply.waiting_partitions,
+                    reason="a log directory of an earlier start is empty, replaced or not in log.dirs",
+                    advice=_MOUNT_OR_ACCEPT if reply.waiting_partitions else _CHECK_MOUNTS,
                 )
             self._is_older_copy = reply.is_older_copy
             if reply.is_older_copy:

@@ -24,6 +24,7 @@ class BrokerIdentity(msgspec.Struct, frozen=True):
     rack: str | None
     log_dirs: tuple[UUID, ...] = ()
     process_of: int | None = None
+    disposable_log_dirs: tuple[UUID, ...] = ()
 
 
 class BrokerAddresses(msgspec.Struct, frozen=True):
@@ -45,6 +46,7 @@ def registration(
 ) -> RegisterBroker:
     """The command that registers this process."""
     states = directories.states
+    log_dirs = tuple(online_ids(identity, directories).values())
     return RegisterBroker(
         broker_id=identity.node_id,
         incarnation_id=identity.incarnation,
@@ -56,7 +58,8 @@ def registration(
         process_of=identity.process_of,
         features=BROKER_FEATURES,
         previous_broker_epoch=directories.clean_epoch,
-        log_dirs=tuple(online_ids(identity, directories).values()),
+        log_dirs=log_dirs,
+        disposable_log_dirs=tuple(disk for disk in log_dirs if disk in identity.disposable_log_dirs),
         has_offline_log_dirs=bool(states.offline),
         metadata_id=directories.memory.metadata_id,
         next_producer_id=directories.memory.next_producer_id,

@@ -13,6 +13,7 @@ from kafkawire.private.call import Nothing
 from kafkawire.private.disks import (
     MAX_LISTED_DAMAGE,
     MAX_LISTED_STRAYS,
+    MAX_LISTED_WAITING,
     DamagedLog,
     DirectorySpace,
     DiskSpace,
@@ -20,6 +21,7 @@ from kafkawire.private.disks import (
     Stray,
     Strays,
     TruncatedLog,
+    WaitingPartition,
 )
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.disks.stray_census import StrayLog
@@ -27,7 +29,11 @@ from kraft.server.broker.handlers.topics.describe_log_dirs import absolute_path
 from kraft.server.config.taken_over import KAFKA_FILES
 from kraft.server.stepping.disk_threads import in_disk_thread
 from logstore.disk.storage import Storage, StorageError
+from metadata.controller.partitions.former_isr import Brokers, awaited_copies
+from metadata.topic_index import Trait
 from replication.damaged_replicas import followers_without
+
+_PARTITIONS_PER_STEP = 1000
 
 
 async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
@@ -58,7 +64,21 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
                 kafka_size,
             )
         )
-    return DiskSpace(tuple(directories))
+    return DiskSpace(tuple(directories), await _waiting_partitions(context))
+
+
+async def _waiting_partitions(context: BrokerContext) -> tuple[WaitingPartition, ...]:
+    image = context.metadata.image
+    brokers = Brokers(image.brokers, image.is_active, image.leader_epoch_floor)
+    waiting = []
+    for done, (topic, number, partition) in enumerate(image.topics.partitions_of(Trait.LEADERLESS), 1):
+        if context.node_id in awaited_copies(partition, brokers):
+            waiting.append(WaitingPartition(topic.name, number, context.node_id))
+        if len(waiting) == MAX_LISTED_WAITING:
+            break
+        if done % _PARTITIONS_PER_STEP == 0:
+            await asyncio.sleep(0)
+    return tuple(waiting)
 
 
 class _KafkaFiles(msgspec.Struct):
