@@ -98,7 +98,11 @@ _Assignments = Annotated[
     typer.Option("--set", metavar="KEY=VALUE", help="Any setting; can be repeated"),
 ]
 _LogDirs = Annotated[
-    str | None, typer.Option(help="Data directories, comma-separated (default: /tmp/kafka-logs)")
+    str | None,
+    typer.Option(
+        help="Data directories, comma-separated "
+        "(default: ~/.local/state/kraft-node/data with --init or --join, else /tmp/kafka-logs)"
+    ),
 ]
 _Listeners = Annotated[
     str | None,

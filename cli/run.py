@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from cli.configs import report_mistakes, with_defaults_of_image
+from cli.default_directory import with_default_directory
 from cli.kafka_data import (
     after_takeover,
     as_in_kafkas_place,
@@ -92,9 +93,10 @@ def start_of(
     if follows_kafka(given, environment):
         given = with_kafkas_node_id(given, environment)
     log_dirs, directory = directories_in(given, environment)
-    return Start(
+    start = Start(
         flags, given, tuple(map(own_directory, log_dirs)), own_directory(directory), process, machine
     )
+    return with_default_directory(start)
 
 
 def check_directories(start: Start) -> None:

@@ -4,6 +4,7 @@ import gc
 import os
 import random
 import shutil
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -107,8 +108,14 @@ def registry_url(tmp_path_factory: pytest.TempPathFactory):
     yield from shared("registry", str, running_registry, tmp_path_factory)
 
 
-def pytest_configure() -> None:
-    """Collect garbage rarely, and raise the limit of open files for nodes in this process, as a node does."""
+def pytest_configure(config: pytest.Config) -> None:
+    """Collect garbage rarely, and raise the limit of open files for nodes in this process, as a node does.
+
+    A node's default secret and data go to a folder of this run, and never to the developer's home.
+    """
+    state = tempfile.TemporaryDirectory(prefix="kraft-state-")
+    config.add_cleanup(state.cleanup)
+    os.environ["XDG_STATE_HOME"] = state.name
     gc.set_threshold(20_000, 10, 50)
     children.raise_file_limit()
 

@@ -201,7 +201,13 @@ IDENTITY: Final = (
     ),
     node_setting("cluster.secret.file", _STRING, None, "Ours. A file with the secret."),
     broker_setting("broker.rack", _STRING, None, "The rack of this broker; replicas are spread over racks."),
-    node_setting("log.dir", _LIST, ("/tmp/kafka-logs",), "Used if `log.dirs` is not set."),
+    node_setting(
+        "log.dir",
+        _LIST,
+        ("/tmp/kafka-logs",),
+        "Used if `log.dirs` is not set. With `--init` or `--join`, the default is "
+        "`~/.local/state/kraft-node/data`.",
+    ),
     node_setting("log.dirs", _LIST, None, "The data directories."),
     node_setting(
         "metadata.log.dir",

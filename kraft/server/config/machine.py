@@ -7,11 +7,11 @@ import socket
 import threading
 from collections.abc import Callable, Mapping
 from functools import cache
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from kraft.server.config.values import Role, Secret, parse_secret
 from kraft.system import files
+from kraft.system.user_folders import state_folder
 
 _LOOKUP_TIMEOUT: Final = 1.0
 _MAX_SECRET_LENGTH: Final = 4096
@@ -56,12 +56,7 @@ def user_secret(environment: Mapping[str, str]) -> Secret:
     """The secret in the user's state directory, created on first use. Raises OSError, ValueError."""
     import tempfile
 
-    if state := environment.get("XDG_STATE_HOME"):
-        path = Path(state, "kraft-node/cluster.secret")
-    elif home := environment.get(files.HOME_VARIABLE):
-        path = Path(home, ".local/state/kraft-node/cluster.secret")
-    else:
-        raise ValueError(f"{files.HOME_VARIABLE} is not set")
+    path = state_folder(environment) / "cluster.secret"
     if not path.exists():
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         # Nodes may start at the same moment. Only one hard link succeeds, and its file is complete.
