@@ -19,6 +19,7 @@ from metadata.configs.group_keys import CONSUMER
 from metadata.configs.iceberg_keys import ICEBERG
 from metadata.configs.near_names import near_name
 from metadata.configs.share_keys import SHARE, SHARE_LIMITS
+from metadata.configs.takeover_keys import LAST_SYNONYMS
 from metadata.configs.topic_keys import DEAD_LETTERS, RECORDS, REPLICATION, RETENTION, SEGMENTS, TIERING
 from metadata.configs.types import (
     ConfigKey,
@@ -339,7 +340,7 @@ def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, s
             of_topic = KeyScope.TOPIC in key.scope
             source = ConfigSource.DYNAMIC_TOPIC_CONFIG if of_topic else ConfigSource.DYNAMIC_GROUP_CONFIG
             yield key.name, layers.topic[key.name], source, 1
-        names: tuple[Synonym, ...] = key.synonyms
+        names: tuple[Synonym, ...] = key.synonyms + LAST_SYNONYMS.get(key.name, ())
     else:
         names = (Synonym(key.name),)
     below = (

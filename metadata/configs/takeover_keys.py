@@ -2,11 +2,18 @@
 
 from typing import Final
 
-from metadata.configs.node_keys import node_setting
-from metadata.configs.types import ConfigType
+from metadata.configs.node_keys import broker_setting, node_setting
+from metadata.configs.topic_keys import CLEANUP_POLICIES
+from metadata.configs.types import LONG_MAX, Between, ConfigType, KeyScope, SomeOf, Synonym, UpdateMode
+from metadata.levels import Level
 
 TAKE_OVER: Final = "takeover.enable"
 WITHOUT_NODES: Final = "takeover.without.nodes"
+KEPT_RETENTION: Final = "takeover.retention.ms"
+KEPT_POLICY: Final = "takeover.cleanup.policy"
+
+LAST_SYNONYMS: Final = {"retention.ms": (Synonym(KEPT_RETENTION),), "cleanup.policy": (Synonym(KEPT_POLICY),)}
+"""By topic key. They rank below all of Kafka's synonyms, so any setting of the user wins, even in a file."""
 
 TAKEOVER: Final = (
     node_setting(
@@ -21,5 +28,27 @@ TAKEOVER: Final = (
         ConfigType.LIST,
         (),
         "Ours. Ids of Kafka's nodes that a takeover does not wait for. Set the same ids on all nodes.",
+    ),
+    broker_setting(
+        KEPT_RETENTION,
+        ConfigType.LONG,
+        None,
+        "Ours. A retention above seven days that the takeover was given. Applies where nothing else sets "
+        "`retention.ms`.",
+        Between(-1, LONG_MAX),
+        update=UpdateMode.CLUSTER_WIDE,
+        scope=KeyScope.NODE,
+        since=Level.SAFE_DEFAULTS,
+    ),
+    broker_setting(
+        KEPT_POLICY,
+        ConfigType.LIST,
+        None,
+        "Ours. A policy without `delete` that the takeover was given. Applies where nothing else sets "
+        "`cleanup.policy`.",
+        SomeOf(CLEANUP_POLICIES, may_be_empty=True),
+        update=UpdateMode.CLUSTER_WIDE,
+        scope=KeyScope.NODE,
+        since=Level.SAFE_DEFAULTS,
     ),
 )

@@ -143,3 +143,17 @@ def test_dev_takes_over_only_on_request(tmp_path: Path) -> None:
     assert "add --take-over" in dev().stderr
     assert largest_log(directory).name.rpartition("-")[0] in dev("--take-over").stdout
     assert digests(directory) == kafkas
+
+
+def test_a_later_start_without_the_setting_keeps_the_retention(tmp_path: Path) -> None:
+    (directory,) = unpack(ONE_NODE, tmp_path)
+    program = [sys.executable, "-m", "kraft"]
+    dev = [*program, "dev", f"--data-dir={directory}", "--port=0"]
+    subprocess.run(
+        [*dev, "--take-over", "--set=log.retention.ms=-1", "--", *program, "--version"], check=True
+    )
+    asked = ["configs", "get", "--topic", largest_log(directory).name.rpartition("-")[0], "retention.ms"]
+    shown = subprocess.run(
+        [*dev, "--", *program, *asked, "--explain"], capture_output=True, text=True, check=True
+    )
+    assert "takeover.retention.ms" in shown.stdout

@@ -5,6 +5,8 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
+from kraft.server.broker.configuration import BrokerConfiguration
+from kraft.server.takeover.kept_retention import BrokerRetention
 from kraft.server.takeover.metadata_log import MetadataCopy
 from kraft.server.takeover.model import KafkaMetadata, KafkaPartition, KafkaTopic, TakeoverError
 from kraft.server.takeover.offers import Offer, OfferedLog
@@ -145,3 +147,32 @@ def test_an_unknown_quota_is_dropped() -> None:
     plan, image = planned(replace(kafka(), quotas=quotas))
     assert dict(image.client_quotas[user]) == {"producer_byte_rate": 9}
     assert "vendor_rate of user ann" in plan.dropped[0]
+
+
+HOUR_MS = 3_600_000
+WEEK_MS = 168 * HOUR_MS
+FOR_GOOD = {"log.retention.ms": "-1"}
+COMPACT = {"log.cleanup.policy": "compact"}
+
+
+@pytest.mark.parametrize(
+    ("at_takeover", "later", "expected"),
+    [
+        ([FOR_GOOD] * 3, {}, (-1, "delete")),
+        ([{"log.retention.hours": "200"}, {"log.retention.hours": "300"}, {}], {}, (300 * HOUR_MS, "delete")),
+        ([{"log.retention.hours": "200"}, FOR_GOOD, {}], {}, (-1, "delete")),
+        ([{"log.retention.hours": "1", "log.cleanup.policy": "compact,delete"}] * 3, {}, (WEEK_MS, "delete")),
+        ([COMPACT] * 3, {}, (WEEK_MS, "compact")),
+        ([COMPACT, {}, {}], {}, (WEEK_MS, "")),
+        ([FOR_GOOD | COMPACT] * 3, {"log.retention.hours": "1"}, (HOUR_MS, "compact")),
+        ([FOR_GOOD | COMPACT] * 3, {"log.cleanup.policy": "delete"}, (-1, "delete")),
+    ],
+)
+def test_the_retention_of_the_takeover_holds_where_nothing_else_is_set(at_takeover, later, expected) -> None:
+    offers = {
+        node_id: replace(offer(node_id, LOG), retention=BrokerRetention.of(static))
+        for node_id, static in enumerate(at_takeover, 1)
+    }
+    image = decode_snapshot(make_plan(kafka(), offers, {}, UUID(int=9)).snapshot)
+    config = BrokerConfiguration(4, later).log_config(image, "t")
+    assert (config.retention_ms, config.cleanup_policy) == expected

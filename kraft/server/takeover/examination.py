@@ -23,6 +23,7 @@ from kraft.server.takeover.directories import (
 )
 from kraft.server.takeover.exchange import voters_of
 from kraft.server.takeover.fingerprints import fingerprint_of
+from kraft.server.takeover.kept_retention import BrokerRetention
 from kraft.server.takeover.logs import KafkaLog
 from kraft.server.takeover.metadata_log import MetadataCopy, read_metadata_log
 from kraft.server.takeover.model import KafkaRunsError, TakeoverError
@@ -102,6 +103,7 @@ def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examinat
         PeerEndpoint(*network.advertised_node_listener),
         tuple(Endpoint(name, *address) for name, address in network.advertised_listeners),
         config.rack,
+        BrokerRetention.of(config.static) if config.is_broker else None,
     )
     return Examination(config, cluster_id, directories, fingerprints, offer, without, disks, is_live)
 

@@ -4,6 +4,7 @@ from uuid import UUID
 
 import msgspec
 
+from kraft.server.takeover.kept_retention import BrokerRetention
 from kraft.server.takeover.logs import KafkaLog
 from kraft.server.takeover.metadata_log import MetadataCopy
 from metadata.records import Endpoint, PeerEndpoint
@@ -38,7 +39,7 @@ class OfferedLog(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Offer(msgspec.Struct, frozen=True):
-    """A node's logs and addresses. Only a broker has `endpoints`."""
+    """A node's logs and addresses. Only a broker has `endpoints` and `retention`."""
 
     node_id: int
     fingerprint: str
@@ -48,3 +49,4 @@ class Offer(msgspec.Struct, frozen=True):
     node_endpoint: PeerEndpoint
     endpoints: tuple[Endpoint, ...] = ()
     rack: str | None = None
+    retention: BrokerRetention | None = None

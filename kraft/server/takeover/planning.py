@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kraft.server.quorum.identity import listed
+from kraft.server.takeover.kept_retention import kept_retention
 from kraft.server.takeover.metadata_log import MetadataCopy
 from kraft.server.takeover.model import KafkaMetadata, KafkaTopic, TakeoverError
 from kraft.server.takeover.offers import Offer, OfferedLog
@@ -103,6 +104,7 @@ def make_plan(
     settings.add_configs(kafka.configs)
     settings.add_quotas(kafka.quotas)
     records = [*settings.records, *kafka.users, *map(AccessControlEntryRecord, dict.fromkeys(kafka.acls))]
+    records += kept_retention([offer.retention for offer in offers.values() if offer.retention])
     if kafka.next_producer_id:
         records.append(ProducerIdsRecord(-1, -1, kafka.next_producer_id + _PRODUCER_ID_MARGIN))
     return Plan(

@@ -30,6 +30,7 @@ from kraft.client.coordinators import CoordinatorType
 from kraft.client.errors import SecurityError
 from kraft.client.security.options import Security
 from kraft.client.security.passwords import ScramLogin
+from metadata.configs.takeover_keys import KEPT_POLICY, KEPT_RETENTION
 from metadata.records import ConfigResourceType, ScramMechanism
 from tests.takeover.oracle.clients import Partition, read
 from tests.takeover.oracle.requests import OPTIONS, ask, ask_coordinator, error_codes
@@ -402,7 +403,8 @@ class _Observer:
         (result,) = (await ask(self._cluster, ApiKey.DESCRIBE_CONFIGS, request, node=node)).results
         source = _SOURCES[kind] if name else _SOURCE_OF_ALL_BROKERS
         own = (each for each in result.configs if each.config_source == source)
-        return {each.name: each.value for each in own if each.name not in _REMOVED_SETTINGS}
+        left_out = {*_REMOVED_SETTINGS, KEPT_RETENTION, KEPT_POLICY}  # Kafka has the last two in its file
+        return {each.name: each.value for each in own if each.name not in left_out}
 
     async def groups(self, bounds: Bounds) -> View:
         """Omits the offsets of deleted topics, which Kafka removes some time later."""
