@@ -17,6 +17,8 @@ class GroupConfig(msgspec.Struct, frozen=True):
     offset_metadata_max_bytes: int = 4096
     offsets_retention_ms: int = 7 * _DAY_MS
     """`offsets.retention.minutes`."""
+    longest_offsets_retention_ms: int = 365 * _DAY_MS
+    """Up to this time, an offset lasts as long as its topic's records. A set key makes both times equal."""
     retention_check_interval_ms: int = 600_000
     """`offsets.retention.check.interval.ms`."""
     new_member_join_timeout_ms: int = 300_000

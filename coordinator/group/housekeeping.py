@@ -47,7 +47,7 @@ class Housekeeping:
         self._used: dict[str, None] = {}
         """The groups that are not known to be idle, in a fixed order. The next check looks at all of them."""
         self._idle: Timers[str] = Timers()
-        """The time (ms since the epoch) at which the next offset of each idle group expires."""
+        """The time (ms since the epoch) at which each idle group is checked again."""
         self._deleted: dict[str, int] = {}
         """Names of topics that were deleted since the search below began; see `Offsets.gone`."""
         self._searched: Mapping[str, int] | None = None
@@ -135,19 +135,21 @@ class Housekeeping:
             self.delete(group_id, out)
             return out.decision(None)
         if is_empty:
-            self._note_idle(group_id)
+            self._note_idle(group_id, now_ms)
         elif not self._consumer.has(group_id) and group_id not in self._classic.groups:
             self._used.pop(group_id, None)
             self._idle.drop(group_id)
         return self._tombstones(keys)
 
-    def _note_idle(self, group_id: str) -> None:
+    def _note_idle(self, group_id: str, now_ms: int) -> None:
         """Leave an empty group out of the checks until its next offset is due.
 
         An offset that is due but stays, as in an open transaction, brings the group into the next check.
+        A topic's retention may shrink meanwhile, so no group rests for longer than the shortest retention.
         """
         del self._used[group_id]
-        self._idle.put(group_id, self._offsets.next_expiry_ms(group_id, self._empty_since_ms(group_id)))
+        due_ms = self._offsets.next_expiry_ms(group_id, self._empty_since_ms(group_id))
+        self._idle.put(group_id, min(due_ms, now_ms + self._config.offsets_retention_ms))
 
     def _empty_since_ms(self, group_id: str) -> int | None:
         """The time at which an empty group lost its last member; None if it never had a member."""

@@ -297,23 +297,36 @@ class Offsets:
         for topic, partitions in self._groups.get(group_id, {}).items():
             if in_use(topic):
                 continue
+            retention_ms = self._retention_ms(topic)
             for partition, committed in partitions.items():
-                is_due = now_ms >= self._expiry_ms(group_id, committed, since_ms)
+                is_due = now_ms >= self._expiry_ms(group_id, committed, since_ms, retention_ms)
                 if is_due and (group_id, topic, partition) not in unstable:
                     yield OffsetKey(group_id, topic, partition)
 
     def next_expiry_ms(self, group_id: str, since_ms: int | None) -> int:
         """The time at which the first offset of an empty group is due; 0 if all its offsets are pending."""
-        times = [self._expiry_ms(group_id, committed, since_ms) for _, committed in self.of(group_id)]
+        times: list[int] = []
+        for topic, partitions in self.by_topic(group_id).items():
+            retention_ms = self._retention_ms(topic)
+            for committed in partitions.values():
+                times.append(self._expiry_ms(group_id, committed, since_ms, retention_ms))
         return min(times, default=0)
 
-    def _expiry_ms(self, group_id: str, committed: CommittedOffset, since_ms: int | None) -> int:
+    def _retention_ms(self, topic: str) -> int:
+        """A group that loses its offset while the records remain would read them again, or skip them."""
+        shortest_ms = self._config.offsets_retention_ms
+        longest_ms = self._config.longest_offsets_retention_ms
+        kept_ms = self._topics.kept_ms(topic)
+        return max(shortest_ms, longest_ms if kept_ms is None else min(kept_ms, longest_ms))
+
+    @staticmethod
+    def _expiry_ms(group_id: str, committed: CommittedOffset, since_ms: int | None, retention_ms: int) -> int:
         if committed.expires_ms != NO_EXPIRY:
             return committed.expires_ms
         if group_id.startswith(REPLAY_GROUP_PREFIX):  # the next replay would send the dead letters again
             return _LATEST
         begin = committed.committed_ms if since_ms is None else max(committed.committed_ms, since_ms)
-        return begin + self._config.offsets_retention_ms
+        return begin + retention_ms
 
     @staticmethod
     def forget(keys: Iterable[OffsetKey], out: Effects) -> None:

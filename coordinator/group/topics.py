@@ -54,9 +54,16 @@ class KnownTopics:
 
     With `has_acls`, an expression matches only what its subscriber may describe, and a change of the ACLs
     raises `version` too.
+
+    `kept_ms` returns the time for which a topic now keeps its records, or None if no time limits them.
     """
 
-    def __init__(self, every: Callable[[], TopicsImage] = TopicsImage) -> None:
+    def __init__(
+        self,
+        every: Callable[[], TopicsImage] = TopicsImage,
+        kept_ms: Callable[[str], int | None] = lambda _topic: 0,
+    ) -> None:
+        self.kept_ms = kept_ms
         self.version = -1
         self.has_acls = False
         self._every = every

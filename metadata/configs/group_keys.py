@@ -99,7 +99,8 @@ GROUPS: Final = (
         "offsets.retention.minutes",
         _INT,
         10_080,
-        "Time after which the offsets of an empty group expire.",
+        "Time after which the offsets of an empty group expire. If not set, an offset lasts as long as its "
+        "topic's retention: at least the default, and at most a year.",
         _POSITIVE,
     ),
     broker_setting(

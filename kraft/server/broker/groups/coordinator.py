@@ -35,6 +35,8 @@ class GroupLookups(NamedTuple):
     every_topic: Callable[[], TopicsImage] = TopicsImage
     """All known topics, also those that are not published yet."""
     group_version: Callable[[], int] = lambda: 1
+    kept_ms: Callable[[str], int | None] = lambda _topic: 0
+    """See `KnownTopics`."""
 
 
 class GroupCoordinator(Part):
@@ -60,7 +62,7 @@ class GroupCoordinator(Part):
         self._new_id = new_id
         self._lookups = lookups or GroupLookups()
         self._on_pending_states = on_pending_states
-        self.topics = KnownTopics(self._lookups.every_topic)
+        self.topics = KnownTopics(self._lookups.every_topic, self._lookups.kept_ms)
         """The published topics."""
         self._deleted_meanwhile: dict[int, set[str]] = {}
         self._shards: dict[int, GroupShard] = {}

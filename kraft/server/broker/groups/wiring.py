@@ -14,6 +14,7 @@ from kraft.server.broker.coordination.checkpointing import checkpoint_policy
 from kraft.server.broker.coordination.runtime import RuntimeContext
 from kraft.server.broker.groups.coordinator import GroupCoordinator, GroupLookups
 from kraft.server.broker.metadata.cache import MetadataCache
+from logstore.config import UNLIMITED
 from logstore.disk.memory_share import scaled
 from metadata.configs.group_keys import ASSIGNOR_NAMES
 from metadata.configs.keys import GROUP_LIMITS
@@ -70,6 +71,7 @@ def group_coordinator(
         share_settings=lambda group_id: share_settings.of(metadata.image, group_id),
         every_topic=lambda: replicas.topics,
         group_version=lambda: level_of(metadata.image, GROUP_VERSION),
+        kept_ms=lambda topic: kept_ms(configuration, metadata.image, topic),
     )
     groups = GroupCoordinator(
         group_config(configuration),
@@ -81,6 +83,14 @@ def group_coordinator(
     )
     groups.topics.has_acls = bool(configuration.value("authorizer.class.name"))
     return groups
+
+
+def kept_ms(configuration: BrokerConfiguration, image: MetadataImage, topic: str) -> int | None:
+    """The time for which a topic keeps its records. None if records of any age may remain."""
+    config = configuration.log_config(image, topic)
+    if not config.deletes or config.retention_ms == UNLIMITED or config.retention_keep_unfinished_tasks:
+        return None
+    return config.retention_ms
 
 
 def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:
@@ -98,6 +108,11 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
     assert isinstance(protocols, tuple)
     policy = MigrationPolicy(configuration.value("group.consumer.migration.policy"))
     timing = GroupTimings(configuration).of(MetadataImage(), "")
+    offsets_retention_ms = number("offsets.retention.minutes") * 60_000
+    if configuration.is_set("offsets.retention.minutes"):
+        longest_offsets_retention_ms = offsets_retention_ms
+    else:
+        longest_offsets_retention_ms = GroupConfig().longest_offsets_retention_ms
     return GroupConfig(
         max_member_bytes=scaled(GroupConfig().max_member_bytes),
         min_session_timeout_ms=number("group.min.session.timeout.ms"),
@@ -105,7 +120,8 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
         initial_rebalance_delay_ms=number("group.initial.rebalance.delay.ms"),
         max_size=number("group.max.size"),
         offset_metadata_max_bytes=number("offset.metadata.max.bytes"),
-        offsets_retention_ms=number("offsets.retention.minutes") * 60_000,
+        offsets_retention_ms=offsets_retention_ms,
+        longest_offsets_retention_ms=longest_offsets_retention_ms,
         retention_check_interval_ms=number("offsets.retention.check.interval.ms"),
         consumer=ConsumerGroupConfig(
             enabled="consumer" in map(str.lower, protocols),
