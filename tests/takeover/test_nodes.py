@@ -152,8 +152,6 @@ def test_a_later_start_without_the_setting_keeps_the_retention(tmp_path: Path) -
     subprocess.run(
         [*dev, "--take-over", "--set=log.retention.ms=-1", "--", *program, "--version"], check=True
     )
-    asked = ["configs", "get", "--topic", largest_log(directory).name.rpartition("-")[0], "retention.ms"]
-    shown = subprocess.run(
-        [*dev, "--", *program, *asked, "--explain"], capture_output=True, text=True, check=True
-    )
-    assert "takeover.retention.ms" in shown.stdout
+    asked = ["configs", "get", "--topic", "__consumer_offsets", "retention.ms"]
+    shown = subprocess.run([*dev, "--", *program, *asked], capture_output=True, text=True, check=True)
+    assert shown.stdout.split()[-1] == "-1"
