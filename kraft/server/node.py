@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from aiohttp import web
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
@@ -74,7 +75,7 @@ from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
 from kraft.server.transport.releases import with_level
 from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
-from kraft.server.transport.server.routes import PROBES
+from kraft.server.transport.server.routes import PROBES, RoutePermission
 from kraft.server.transport.server.server import NodeServer
 from logstore.disk.storage import Storage, StorageError
 from metadata.controller.decision import ControllerConfig
@@ -319,6 +320,7 @@ class Node:
             on_link=None if member is None else member.link_opened,
             security=self._security if self._gate is None else self._gate.for_server(),
             incarnation=self._incarnation.hex,
+            host_names=config.host_names,
         )
         if self._storage.exists(f"{config.metadata_dir}/{PLAN_FILE}"):
             from kraft.server.takeover.exchange import serve_plan
@@ -504,14 +506,20 @@ class Node:
         if broker is None:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
-        api, drain = add_http_api(server, broker, callers)
-        api = add_catalog(server, broker, callers, api)
+        clients = RoutePermission(
+            "clients, with the handler's own login", None, partial(_allows_page, callers)
+        )
+        api, drain = add_http_api(server, clients, broker, callers)
+        api = add_catalog(server, clients, broker, callers, api)
         self._spawn(stack, supervise_writer(broker, callers, config))
         registry = add_registry_routes(
-            server.routes, broker.context.registry, callers, broker.listeners.budget.http
+            server.routes, clients, broker.context.registry, callers, broker.listeners.budget.http
         )
         return _Starts(
-            start, partial(server.start_beside, registry), partial(server.start_beside, api), drain
+            start,
+            partial(server.start_beside, registry, clients),
+            partial(server.start_beside, api, clients),
+            drain,
         )
 
     def _http_callers(self, broker: BrokerServer, authenticator: Authenticator) -> HttpCallers:
@@ -696,3 +704,7 @@ async def _cancel(task: asyncio.Task[object]) -> None:
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await asyncio.wait([task])
+
+
+def _allows_page(callers: Callable[[], HttpCallers], request: web.Request) -> bool:
+    return callers().origins.allows(request)

@@ -259,7 +259,8 @@ CONSOLE: Final = (
         "console.allowed.hosts",
         _LIST,
         (),
-        "Ours. Host names in the console's URL, besides `localhost`, IP addresses and the advertised names.",
+        "Ours. Host names that browsers may use on any HTTP port of the node, besides `localhost`, IP "
+        "addresses and the advertised names.",
     ),
     node_setting(
         "console.max.idle.ms",

@@ -202,6 +202,13 @@ class NodeConfig(msgspec.Struct, frozen=True):
     def is_controller(self) -> bool:
         return Role.CONTROLLER in self.roles
 
+    @property
+    def host_names(self) -> tuple[str, ...]:
+        """The names that a browser may use for this node, besides `localhost` and IP addresses."""
+        allowed = self.settings["console.allowed.hosts"]
+        assert isinstance(allowed, tuple | None)
+        return (*(allowed or ()), *self.network.advertised_hosts)
+
     def admits_anonymous(self, service: Service) -> bool:
         """Whether `anonymous.access` names the service."""
         named = self.settings[ANONYMOUS_ACCESS]

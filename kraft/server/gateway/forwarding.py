@@ -44,9 +44,8 @@ _CALLER_CHECK_INTERVAL: Final = 0.5
 
 def access_rules(config: NodeConfig) -> AccessRules:
     """The rules of a node's console. The node's advertised host names are always allowed."""
-    networks, hosts = (cast("tuple[str, ...]", config.settings[key] or ()) for key in (_NETWORKS, _HOSTS))
-    hosts += config.network.advertised_hosts
-    return AccessRules(tuple(map(ip_network, networks)), hosts, _NETWORKS, _HOSTS)
+    networks = cast("tuple[str, ...]", config.settings[_NETWORKS] or ())
+    return AccessRules(tuple(map(ip_network, networks)), config.host_names, _NETWORKS, _HOSTS)
 
 
 class ConsoleGateway:

@@ -12,7 +12,7 @@ from kraft.server.late import Late
 from kraft.server.transport.messages import CallResult
 from kraft.server.transport.server.channel import ChannelReceiver, ServedChannel
 from kraft.server.transport.server.link import Link
-from kraft.server.transport.server.routes import OWN_LOGIN
+from kraft.server.transport.server.routes import RoutePermission
 from kraft.server.transport.server.server import NodeServer
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ _PATH: Final = r"/{path:(?:topics|brokers|consumers|queues|v3|http)(?:/[\s\S]*)?
 
 
 def add_http_api(
-    server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers]
+    server: NodeServer, permission: RoutePermission, broker: BrokerServer, callers: Callable[[], HttpCallers]
 ) -> tuple[Handler, Drain]:
     """Add the API, which ends with the server. Returns the handler of its routes, and `HttpApi.drain`."""
 
@@ -55,7 +55,7 @@ def add_http_api(
         if api.built is not None:
             await api.built.close()
 
-    server.routes.add("*", _PATH, respond, OWN_LOGIN)
+    server.routes.add("*", _PATH, respond, permission)
     server.handlers.handle_channel(RELAY_CHANNEL, relay)
     server.handlers.handle(FINISH_CALL, broker.broker_links.registered_only(finish))
     server.app.on_shutdown.append(close)  # ends long polls, for which the server would wait

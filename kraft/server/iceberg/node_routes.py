@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import NodeConfig
 from kraft.server.late import Late
-from kraft.server.transport.server.routes import OWN_LOGIN
+from kraft.server.transport.server.routes import RoutePermission
 from kraft.server.transport.server.server import NodeServer
 
 if TYPE_CHECKING:
@@ -20,7 +20,11 @@ _PATH: Final = r"/iceberg/{path:[\s\S]*}"
 
 
 def add_catalog(
-    server: NodeServer, broker: BrokerServer, callers: Callable[[], HttpCallers], http_api: Handler
+    server: NodeServer,
+    permission: RoutePermission,
+    broker: BrokerServer,
+    callers: Callable[[], HttpCallers],
+    http_api: Handler,
 ) -> Handler:
     """Add the catalog. Returns the handler for `http.api.listener`, which serves the API and the catalog."""
 
@@ -36,7 +40,7 @@ def add_catalog(
             return await http_api(request)
         return await (await catalog.get()).respond(request)
 
-    server.routes.add("*", _PATH, respond, OWN_LOGIN)
+    server.routes.add("*", _PATH, respond, permission)
     return respond
 
 

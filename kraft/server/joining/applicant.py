@@ -164,12 +164,14 @@ async def listening(address: Address, token: JoinToken, attempt: str) -> AsyncIt
         return Waiting(attempt)
 
     async def handle(request: web.Request) -> web.Response:
+        await routes.admit(request)
         if request.path == JOIN_PATH:
             return await respond(request, token, waiting)
         return web.Response(status=503, text="waiting to join\n")
 
     app = web.Application()
-    Routes(app, tls=None, refused=lambda *_: None).add("*", "/{path:.*}", handle, PROBES)
+    routes = Routes(app, tls=None, refused=lambda *_: None)
+    routes.add("*", "/{path:.*}", handle, PROBES)
     port = HttpPort(app, lambda: MAX_CALLERS, silent_seconds=DEFAULT_LIMITS.handshake_seconds)
     loop = asyncio.get_running_loop()
     await port.start()

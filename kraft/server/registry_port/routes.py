@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 from kraft.server.broker.network.memory_budget import MemoryAccount
 from kraft.server.broker.registry.registry import Registry
 from kraft.server.late import Late
-from kraft.server.transport.server.routes import OWN_LOGIN, Routes
+from kraft.server.transport.server.routes import RoutePermission, Routes
 
 if TYPE_CHECKING:
     from kraft.server.security.http_callers import HttpCallers
@@ -21,7 +21,11 @@ _PATH: Final = r"/{path:/?(?:" + _ROOTS + r")(?:/[\s\S]*)?}"
 
 
 def add_registry_routes(
-    routes: Routes, registry: Registry, callers: Callable[[], HttpCallers], memory: MemoryAccount
+    routes: Routes,
+    permission: RoutePermission,
+    registry: Registry,
+    callers: Callable[[], HttpCallers],
+    memory: MemoryAccount,
 ) -> Handler:
     """Add the routes, and return their handler."""
 
@@ -35,5 +39,5 @@ def add_registry_routes(
     async def respond(request: web.Request) -> web.StreamResponse:
         return await (await responder.get())(request)
 
-    routes.add("*", _PATH, respond, OWN_LOGIN)
+    routes.add("*", _PATH, respond, permission)
     return respond

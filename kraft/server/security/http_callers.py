@@ -13,12 +13,7 @@ from typing import Final, NamedTuple, cast
 from aiohttp import web
 
 from kraft.process.clock import Clock
-from kraft.process.http_requests import (
-    HttpRefusalError,
-    is_from_browser,
-    is_from_other_origin,
-    is_known_host,
-)
+from kraft.process.http_requests import HttpRefusalError, is_from_other_origin
 from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.model import ANONYMOUS_USERS, Service
 from kraft.server.config.sasl_model import ListenerSasl
@@ -32,7 +27,6 @@ from kraft.server.security.sasl.steps import LoginIdentity, LoginRefused
 from kraft.server.security.tls.clients import certificate_user
 from kraft.server.security.tls.node_tls import NodeTls
 
-_HOSTS: Final = "console.allowed.hosts"
 _ORIGINS: Final = "access.control.allow.origin"
 
 
@@ -60,10 +54,6 @@ class HttpCallers(HttpLogins):
         super().__init__(self._node_listener, authenticator, control, metadata, tls, clock)
         self._config = config
         self._has_started = has_started
-        self._hosts = (
-            *cast("tuple[str, ...]", config.settings[_HOSTS] or ()),
-            *config.network.advertised_hosts,
-        )
         self.origins = AllowedOrigins(
             cast("tuple[str, ...]", config.settings[_ORIGINS] or ()), self.has_logins
         )
@@ -88,8 +78,7 @@ class HttpCallers(HttpLogins):
         """Check origin and login, before the body is read. Raises HttpRefusalError: 401, 403, 429, 503."""
         if not self._has_started():  # until then, the cluster seems to have no logins, topics or schemas
             raise HttpRefusalError(503, "This broker is starting. Try another.", {"Retry-After": "1"})
-        is_allowed_page = self.origins.allows(request)
-        if is_from_other_origin(request) and not is_allowed_page:
+        if is_from_other_origin(request) and not self.origins.allows(request):
             reason = f"The request comes from a page of another origin, which {_ORIGINS} does not name."
             raise HttpRefusalError(403, reason)
         address = peer_of(request)
@@ -98,19 +87,12 @@ class HttpCallers(HttpLogins):
         if service == "registry" and (users := self._config.sasl.registry_users) is not None:
             await self._check_registry_user(request, address, users)
             identity = anonymous
-        elif logs_in:  # a browser has no login for a name that another site has rebound
+        elif logs_in:
             try:
                 identity = await self._log_in(request, address)
             except web.HTTPError as error:
                 headers = {name: text for name, text in error.headers.items() if name != "Content-Type"}
                 raise HttpRefusalError(error.status, (error.text or "").strip(), headers) from None
-        elif (
-            is_from_browser(request)
-            and not is_allowed_page
-            and not is_known_host(request.host.lower(), self._hosts)
-        ):
-            reason = f"Browsers cannot use this host name. Use an IP address, or add the name to {_HOSTS}."
-            raise HttpRefusalError(403, reason)
         else:
             identity = anonymous
         line = f"{request.method} {request.path}"

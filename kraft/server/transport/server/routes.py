@@ -1,20 +1,29 @@
-"""The HTTP routes of a node, each with the permission that its callers need."""
+"""The HTTP routes of a node, each with the permission that its callers need.
 
-from collections.abc import Awaitable, Callable
+Whatever the permission, a browser must use a known host name. A page of another site can point its own name
+at the node (DNS rebinding), and the browser would then let that page read the responses.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from kraft.process.http_requests import is_from_browser, is_known_host
 from kraft.server.transport.security import TLS_ON_ALL_NODES, LinkTls
 
 
 class RoutePermission(msgspec.Struct, frozen=True, eq=False):
-    """Who may call a route. `check` raises an HTTP error for all others."""
+    """Who may call a route. `check` raises an HTTP error for all others.
+
+    `allows_page` tells whether the user has opened the route to the request's page, under any host name.
+    """
 
     name: str
     check: Callable[[web.Request], Awaitable[None]] | None = None
+    allows_page: Callable[[web.Request], bool] = lambda _: False
 
 
 PROBES: Final = RoutePermission("anybody, even without TLS or a certificate")
@@ -22,12 +31,26 @@ NODES: Final = RoutePermission("holders of the cluster's secret, which the handl
 OWN_LOGIN: Final = RoutePermission("the users of the handler's own login")
 
 
+def forbidden(reason: str) -> web.HTTPForbidden:
+    """A refusal in the form that clients of the registry and of the HTTP API can show."""
+    body = msgspec.json.encode({"error_code": 40301, "message": reason}).decode()
+    return web.HTTPForbidden(text=body, content_type="application/json")
+
+
 class Routes:
-    """Registers routes, and admits requests. `refused` gets a reason and the caller's address."""
+    """Registers routes, and admits requests. `refused` gets a reason and the caller's address.
+
+    Browsers may use `localhost`, an IP address, and the `host_names`.
+    """
 
     def __init__(
-        self, app: web.Application, tls: LinkTls | None, refused: Callable[[str, str], None]
+        self,
+        app: web.Application,
+        tls: LinkTls | None,
+        refused: Callable[[str, str], None],
+        host_names: Sequence[str] = (),
     ) -> None:
+        self._host_names = host_names
         self._router = app.router
         self._tls = tls
         self._refused = refused
@@ -47,6 +70,7 @@ class Routes:
     async def admit(self, request: web.Request) -> None:
         """Raise an HTTP error unless the caller has the route's permission."""
         permission = self._permissions.get(request.match_info.route)  # None: the router answers 404 or 405
+        self._check_host_name(request, permission)
         if permission is PROBES:
             return
         if self._tls is not None:
@@ -55,6 +79,15 @@ class Routes:
             raise web.HTTPBadRequest(text="This port has TLS only between nodes. Use http.\n")
         if permission is not None and permission.check is not None:
             await permission.check(request)
+
+    def _check_host_name(self, request: web.Request, permission: RoutePermission | None) -> None:
+        if not is_from_browser(request) or is_known_host(request.host.lower(), self._host_names):
+            return
+        if permission is None or not permission.allows_page(request):
+            raise forbidden(
+                "Browsers cannot use this host name. "
+                "Use an IP address, or add the name to console.allowed.hosts."
+            )
 
     def _check_connection(self, request: web.Request, tls: LinkTls) -> None:
         remote = request.remote or ""

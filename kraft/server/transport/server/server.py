@@ -6,7 +6,7 @@ bodies are read. Silent connections are closed.
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from aiohttp import web
 from aiohttp.typedefs import Middleware
@@ -30,7 +30,7 @@ from kraft.server.transport.server.acceptor import Acceptor, AdmitKafka, refuse_
 from kraft.server.transport.server.dispatcher import LinkDispatcher
 from kraft.server.transport.server.handlers import Handlers
 from kraft.server.transport.server.link import Link
-from kraft.server.transport.server.routes import NODES, OWN_LOGIN, Routes
+from kraft.server.transport.server.routes import NODES, RoutePermission, Routes
 from kraft.version import __version__
 
 _BACKLOG = 128
@@ -76,7 +76,7 @@ class NodeServer:
     `on_bug` receives unexpected exceptions from handlers, routes and link callbacks. By default they are
     logged. The request fails or the link closes, and the node keeps running. A peer may have several links,
     since it can reconnect before the old link's loss is noticed. `on_link` gets each new link before the
-    link's first request.
+    link's first request. `Routes` explains the `host_names`.
     """
 
     def __init__(
@@ -90,7 +90,9 @@ class NodeServer:
         on_link: Callable[[Link], None] | None = None,
         security: LinkSecurity = SECRET_ONLY,
         incarnation: str = "",
+        host_names: Sequence[str] = (),
     ) -> None:
+        self._host_names = host_names
         self._limits = limits
         self._on_link = on_link
         self._tls = security.tls
@@ -130,15 +132,17 @@ class NodeServer:
         self.routes.check_declared()
         return await self._listen(self._port, host, port, admit_kafka)
 
-    async def start_beside(self, handler: _HttpHandler, host: str, port: int) -> int:
+    async def start_beside(
+        self, handler: _HttpHandler, permission: RoutePermission, host: str, port: int
+    ) -> int:
         """Like `start`, for a further port with the same TLS. `handler` has all its routes, and a login."""
         _, routes, served = self._application()
-        routes.add("*", r"/{path:[\s\S]*}", handler, OWN_LOGIN)
+        routes.add("*", r"/{path:[\s\S]*}", handler, permission)
         return await self._listen(served, host, port, _only_http)
 
     def _application(self) -> tuple[web.Application, Routes, HttpPort]:
         app = web.Application(client_max_size=self._limits.max_frame)
-        routes = Routes(app, self._tls, self.failures.add)
+        routes = Routes(app, self._tls, self.failures.add, self._host_names)
         app.middlewares.append(self._middleware(routes))
         self._ports.append(HttpPort(app, self._most_strangers, silent_seconds=self._limits.handshake_seconds))
         return app, routes, self._ports[-1]
