@@ -111,7 +111,8 @@ _Listeners = Annotated[
 _NodeListener = Annotated[
     str | None,
     typer.Option(
-        help="Listener for other nodes: host:port (default: all interfaces; the port in the voters, or 9093)"
+        help="Listener for other nodes: host:port "
+        "(default: the hosts of the listeners, or all interfaces; the port in the voters, or 9093)"
     ),
 ]
 _Role = Annotated[str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")]

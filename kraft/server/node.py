@@ -9,7 +9,6 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from aiohttp import web
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
@@ -26,6 +25,7 @@ from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIden
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
+from kraft.server.client_routes import clients_permissions
 from kraft.server.config import Address, NodeConfig
 from kraft.server.config.setting import ConfigError
 from kraft.server.config.taken_over import PLAN_FILE
@@ -75,7 +75,7 @@ from kraft.server.transport.link_gate import LinkGate
 from kraft.server.transport.node_security import link_security
 from kraft.server.transport.releases import with_level
 from kraft.server.transport.server.acceptor import AdmitKafka, refuse_kafka
-from kraft.server.transport.server.routes import PROBES, RoutePermission
+from kraft.server.transport.server.routes import PROBES
 from kraft.server.transport.server.server import NodeServer
 from logstore.disk.storage import Storage, StorageError
 from metadata.controller.decision import ControllerConfig
@@ -502,23 +502,27 @@ class Node:
         if config.settings["console.enable"]:
             view = LocalClusterView(next(role for role in (member, broker) if role is not None), self._clock)
             add_console_routes(server, config, cluster_id, view, self._tls)
-        start = partial(server.start, admit_kafka=admit_kafka)
+        start = partial(
+            server.start, admit_kafka=admit_kafka, further_hosts=config.network.further_node_hosts
+        )
         if broker is None:
             return _Starts(start)
         callers = cache(partial(self._http_callers, broker, authenticator))
-        clients = RoutePermission(
-            "clients, with the handler's own login", None, partial(_allows_page, callers)
-        )
-        api, drain = add_http_api(server, clients, broker, callers)
-        api = add_catalog(server, clients, broker, callers, api)
+        clients = clients_permissions(broker.listeners, callers)
+        api, drain = add_http_api(server, clients.on_node_listener, broker, callers)
+        api = add_catalog(server, clients.on_node_listener, broker, callers, api)
         self._spawn(stack, supervise_writer(broker, callers, config))
         registry = add_registry_routes(
-            server.routes, clients, broker.context.registry, callers, broker.listeners.budget.http
+            server.routes,
+            clients.on_node_listener,
+            broker.context.registry,
+            callers,
+            broker.listeners.budget.http,
         )
         return _Starts(
             start,
-            partial(server.start_beside, registry, clients),
-            partial(server.start_beside, api, clients),
+            partial(server.start_beside, registry, clients.on_own_listener),
+            partial(server.start_beside, api, clients.on_own_listener),
             drain,
         )
 
@@ -704,7 +708,3 @@ async def _cancel(task: asyncio.Task[object]) -> None:
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await asyncio.wait([task])
-
-
-def _allows_page(callers: Callable[[], HttpCallers], request: web.Request) -> bool:
-    return callers().origins.allows(request)

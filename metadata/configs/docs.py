@@ -101,6 +101,12 @@ secured nodes there [use the file's certificates or logins](containers.md#how-no
   listener. Write the name in lower case.
 - Nodes talk over `node.listener`, so brokers have one more port than in Kafka. A broker takes a free port
   instead of 9093 if a client listener or a controller on a loopback address uses 9093.
+- Unless it is set, `node.listener` binds only loopback and the hosts of the client listeners. It binds all
+  interfaces if other nodes may need that: if they reach the node at another host, or if only the machine's
+  name is known. For a remote Prometheus beside loopback listeners, set `node.listener=:9093`.
+- On `node.listener`, the registry, the HTTP API and the Iceberg catalog answer only at loopback and at the
+  addresses in `listeners`. `schema.registry.listener` and `http.api.listener` serve them elsewhere.
+  `/health`, `/ready`, `/status` and `/metrics` answer at every address of the port.
 - A configuration counts as written for Kafka if it has no secret, or has it from a `KAFKA_…` variable. Such
   a broker also takes a free port if all controllers are on loopback addresses. It binds the host of the
   inter-broker listener, and advertises that listener's host instead of the machine's name, as does any broker

@@ -150,7 +150,7 @@ IDENTITY: Final = (
         _STRING,
         ":9093",
         "Ours. Address for other nodes, `/health` and `/status`. A controller's default port is its port "
-        "in `controller.quorum.voters`.",
+        "in `controller.quorum.voters`. The default host [follows the client listeners](#listeners).",
     ),
     node_setting(
         "advertised.node.listener",

@@ -134,6 +134,8 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     http_api_listener: Address | None = None
     published_port: PublishedPort | None = None
     is_in_container: bool = False
+    further_node_hosts: tuple[str, ...] = ()
+    """The hosts that a `node.listener` which the user has not named binds beside its own."""
 
     @property
     def node_protocol(self) -> SecurityProtocol:

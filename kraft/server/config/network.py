@@ -15,6 +15,7 @@ from kraft.server.config.model import NetworkConfig
 from kraft.server.config.reader import SettingsReader
 from kraft.server.config.setting import Setting, SettingSource
 from kraft.server.config.sources import IMAGE_ROOT
+from kraft.server.config.start import MEMBERSHIP_FILE
 from kraft.server.config.values import (
     Address,
     ListenerAddress,
@@ -61,23 +62,33 @@ def read_network(reader: SettingsReader, membership: NodeRoles, machine: Machine
     }
 
     own_name, own = _node_listener(reader, membership, listeners, controller_names)
-    is_added = own_name not in listeners and "node.listener" not in reader.given
-    if is_added:
-        between_brokers = clients.get(inter_broker_name(reader.given, clients))
-        own = own._replace(host=_added_host(membership, machine, between_brokers))
     registry, http_api = (
         reader.take(key, _optional_address) for key in (REGISTRY_LISTENER, "http.api.listener")
     )
-    if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
-        _check_ports(reader, {**clients, own_name: own})
     named = (
         reader.take("advertised.node.listener", parse_address)
         or membership.voter_address
         or next((advertised[name] for name in controller_names if name in advertised), None)
     )
+    given_own = reader.given.get("node.listener")
+    is_added = own_name not in listeners and given_own is None
+    is_added_by_member = given_own is not None and given_own.origin == MEMBERSHIP_FILE
+    between_brokers = clients.get(inter_broker_name(reader.given, clients))
+    if is_added:
+        own = own._replace(host=_added_host(membership, machine, between_brokers))
+    narrow_hosts: tuple[str, ...] = ()
+    if own.is_wildcard and (is_added or is_added_by_member):
+        dialled = machine.node_host if named is None else named.host
+        dialled = dialled or _host_of_local_cluster(membership, clients, between_brokers)
+        if narrow_hosts := _narrow_hosts(membership, machine, clients, dialled):
+            own = own._replace(host=dialled)
+    if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
+        _check_ports(reader, {**clients, own_name: own})
     for_nodes = named or own
     if for_nodes.is_wildcard or (is_added and named is None):
         host = machine.node_host or _host_for_nodes(reader, membership, for_clients, protocols[node_name])
+        if narrow_hosts and host not in narrow_hosts and not Address(host, 0).is_loopback:
+            host = own.host
         for_nodes = for_nodes._replace(host=host or (socket.gethostname() if own.is_wildcard else own.host))
     return NetworkConfig(
         listeners=tuple(map(ListenerAddress._make, clients.items())),
@@ -89,6 +100,7 @@ def read_network(reader: SettingsReader, membership: NodeRoles, machine: Machine
         registry_listener=registry if clients else None,
         http_api_listener=http_api if clients else None,
         is_in_container=IMAGE_ROOT in machine.environment,
+        further_node_hosts=narrow_hosts[1:],
     )
 
 
@@ -199,6 +211,34 @@ def _added_host(membership: NodeRoles, machine: MachineDefaults, inter_broker: A
     if not machine.stands_in_for_kafka:
         return ""
     return (membership.voter_address or inter_broker).host
+
+
+def _host_of_local_cluster(membership: NodeRoles, clients: _Named, inter_broker: Address | None) -> str:
+    """The host for a node that names none for other nodes, if these can only be on its own machine."""
+    if inter_broker is None:
+        return ""
+    all_are_loopback = all(address.is_loopback for address in (*clients.values(), *membership.controllers))
+    has_no_peer = not membership.controllers and membership.written_for_kafka
+    return inter_broker.host if all_are_loopback or has_no_peer else ""
+
+
+def _narrow_hosts(
+    membership: NodeRoles, machine: MachineDefaults, clients: _Named, dialled: str
+) -> tuple[str, ...]:
+    """The hosts of an added `node.listener`, from `dialled` on. Empty if it needs all interfaces.
+
+    Other nodes connect to the host `dialled`. If that is neither loopback nor a host of a client listener,
+    nothing says which interface it leads to: a name may resolve differently here, or be forwarded. Probes
+    reach a container at an address that its settings cannot name.
+    """
+    if not dialled or machine.meets_in_zookeeper or any(address.is_wildcard for address in clients.values()):
+        return ()
+    client_hosts = [address.host for address in clients.values()]
+    all_are_loopback = all(address.is_loopback for address in (Address(dialled, 0), *membership.controllers))
+    is_local = all_are_loopback and IMAGE_ROOT not in machine.environment
+    if not is_local and dialled not in client_hosts:
+        return ()
+    return tuple(dict.fromkeys((dialled, *client_hosts, "127.0.0.1", "::1")))
 
 
 def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:

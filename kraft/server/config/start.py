@@ -10,7 +10,7 @@ import msgspec
 from kraft.server.config.machine import MachineDefaults
 from kraft.server.config.model import ProcessConfig
 from kraft.server.config.setting import ConfigError, Setting
-from kraft.server.config.values import parse_address, parse_node_id
+from kraft.server.config.values import parse_address, parse_listeners, parse_node_id
 from kraft.system import files
 from metadata.configs.join_keys import JOIN_SECRET
 
@@ -86,6 +86,16 @@ class Start(msgspec.Struct, frozen=True):
                 if not (address := parse_address(self.text(key))).is_wildcard:
                     return address.host
         return None
+
+    @property
+    def loopback_host(self) -> str | None:
+        """A host of `listeners`, if all the addresses that the user has named are loopback."""
+        try:
+            addresses = [listener.address for listener in parse_listeners(self.text("listeners"))]
+        except ValueError:
+            return None
+        all_are_loopback = bool(addresses) and all(address.is_loopback for address in addresses)
+        return addresses[0].host if all_are_loopback and "node.listener" not in self.given else None
 
     @property
     def node_id(self) -> int | None:

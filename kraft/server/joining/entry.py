@@ -332,11 +332,12 @@ def _first_start(
     )
     owner = owner_of(start.log_dirs, start.directory)
     given_id = start.node_id
+    given_host = start.host or (None if token else start.loopback_host)
     draft = MembershipFile(
         node_id=given_id if given_id is not None else owner.node_id if owner else FIRST_ID,
         cluster_id=token.cluster_id if token else owner.cluster_id if owner else random_id(),
         secrets=own,
-        host=start.host or choose_host(token.addresses if token else ()),
+        host=given_host or choose_host(token.addresses if token else ()),
         is_secure=start.flags.secure if token is None else token.is_secure,
         is_founder=True,
         keeps_defaults=False,
@@ -353,7 +354,7 @@ def _first_start(
     if token is None:
         loops.run(check_ports(config.network))
         founded = _found(start, declared, config, draft, owner)
-        if start.host is None and is_guess(founded.host):
+        if given_host is None and is_guess(founded.host):
             Events("join").warning("join.host_guessed", host=founded.host, advice=_GIVE_HOST)
         if owner is None and not start.text(RESTORE_URL):
             _note_founding()

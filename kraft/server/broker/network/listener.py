@@ -91,6 +91,8 @@ class Listeners:
         self._shared = SharedByConnections(now, RequestMemory(limits.max_request_memory))
         self.budget = self._shared.memory.budget
         self._bound: list[_Bound] = []
+        self.bound_hosts: list[str] = []
+        """The IP addresses that `bind` has bound."""
         self.counts = ConnectionCounts()
         self._disconnected = asyncio.Event()
         self._is_short_of_files = False
@@ -129,6 +131,7 @@ class Listeners:
         """
         sockets = await bind_host(host, port)
         self._bound += [_Bound(name, bound) for bound in sockets]
+        self.bound_hosts += [bound.getsockname()[0] for bound in sockets]
         return int(sockets[0].getsockname()[1])
 
     def listen(self) -> None:

@@ -5,6 +5,7 @@ bodies are read. Silent connections are closed.
 """
 
 import asyncio
+import contextlib
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -127,10 +128,15 @@ class NodeServer:
         """Keep the handlers that are registered from now on from the links that only reach the controller."""
         self._controller_handlers = self.handlers.copy()
 
-    async def start(self, host: str, port: int, admit_kafka: AdmitKafka = refuse_kafka) -> int:
-        """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
+    async def start(
+        self, host: str, port: int, admit_kafka: AdmitKafka = refuse_kafka, further_hosts: Sequence[str] = ()
+    ) -> int:
+        """Listen and return the bound port; `port` 0 picks a free port. Raises OSError.
+
+        The server also listens on those of the `further_hosts` where that port is free.
+        """
         self.routes.check_declared()
-        return await self._listen(self._port, host, port, admit_kafka)
+        return await self._listen(self._port, host, port, admit_kafka, further_hosts)
 
     async def start_beside(
         self, handler: _HttpHandler, permission: RoutePermission, host: str, port: int
@@ -147,10 +153,20 @@ class NodeServer:
         self._ports.append(HttpPort(app, self._most_strangers, silent_seconds=self._limits.handshake_seconds))
         return app, routes, self._ports[-1]
 
-    async def _listen(self, served: HttpPort, host: str, port: int, admit_kafka: AdmitKafka) -> int:
+    async def _listen(
+        self,
+        served: HttpPort,
+        host: str,
+        port: int,
+        admit_kafka: AdmitKafka,
+        further_hosts: Sequence[str] = (),
+    ) -> int:
         await served.start()
         sockets = await bind_host(host, port)
         port = int(sockets[0].getsockname()[1])
+        for further_host in further_hosts:
+            with contextlib.suppress(OSError):  # as for a second name of an address that is bound already
+                sockets += await bind_host(further_host, port)
         tls = self._link_tls if served is self._port else self._tls
         acceptor = Acceptor(served.accept, admit_kafka, self.failures.add, tls, self._limits)
         self._acceptors.append(acceptor)
