@@ -26,6 +26,7 @@ START_TIME = 1.5
 """Seconds that the operator gives a new broker before a drain."""
 REST = 2.5
 """Seconds without a change of a partition or a voter, after which the autopilot counts as at rest."""
+_BEFORE_GROWTH = (TopicOrigin.UNNAMED, TopicOrigin.GROWING)
 
 
 def autopilot_settings(shape: ClusterShape, every: Mapping[str, float]) -> dict[str, str]:
@@ -37,7 +38,6 @@ def autopilot_settings(shape: ClusterShape, every: Mapping[str, float]) -> dict[
         "autopilot.replace.after.ms": "3000",
         "autopilot.stabilization.ms": "700",
         "autopilot.move.bytes.per.second": "2000000" if "limit-writers" in shape.rare_clients else "30000",
-        "default.replication.factor": "3" if shape.brokers >= 3 else "1",
     }
 
 
@@ -177,7 +177,7 @@ class ChangingMachines(VoterChanges):
 
     def _has_three_of_everything(self) -> bool:
         image = self._image()
-        is_grown = all(each.origin is not TopicOrigin.UNNAMED for each in image.topics)
+        is_grown = all(topic.origin not in _BEFORE_GROWTH for topic in image.topics)
         return is_grown and all(len(each.partition.isr) >= 3 for each in image.topics.partitions())
 
     def _lose(self, victim: Machine) -> str:

@@ -212,7 +212,10 @@ class ClusterHistory:
             settings |= COMPACTION_SETTINGS
         if full_disks.KIND in self._rates.every:
             settings |= full_disks.SETTINGS
-        return settings | autopilot_settings(shape, self._rates.every)
+        autopilot = autopilot_settings(shape, self._rates.every)
+        if autopilot and shape.brokers < 3:
+            del settings["default.replication.factor"]  # the topics grow with the cluster
+        return settings | autopilot
 
     def _build(self) -> dict[int, Machine]:
         shape = self._shape

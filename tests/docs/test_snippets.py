@@ -62,7 +62,7 @@ def test_a_program_runs(snippet: Snippet, empty_cluster: Cluster | ApacheCluster
 
 
 @pytest.mark.long
-@pytest.mark.kafka(brokers=3, config={"default.replication.factor": 1})  # as in `kraft-node dev`
+@pytest.mark.kafka(brokers=3)
 def test_the_readmes_program_survives_the_kill_of_a_broker(kafka: Cluster, tmp_path: Path) -> None:
     (snippet,) = snippets_of(ROOT / "README.md")
     assert "localhost:9092,localhost:9093,localhost:9094" in snippet.code

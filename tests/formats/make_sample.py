@@ -6,7 +6,8 @@ broker was unregistered. The second broker has lost one log, and has an outdated
 `secured_sample` adds two single nodes, `managed_sample` a node made by `--init`, and `queue_sample` a node
 with a queue. `mirror_sample` adds two clusters, and `registry_sample` a node with schemas. `bucket_sample`
 adds a bucket with two clusters, and `iceberg_sample` a cluster with tables. `checkpoint_sample` adds a killed
-broker with checkpoints. `expected.json` also names the version that wrote the sample.
+broker with checkpoints, and `durability_sample` a controller whose topics have defaults of their own.
+`expected.json` also names the version that wrote the sample.
 
 `tests/releases.toml` names the commit that wrote each sample.
 """
@@ -31,6 +32,7 @@ from tests.forked_nodes import FORKS
 from tests.formats import (
     bucket_sample,
     checkpoint_sample,
+    durability_sample,
     iceberg_sample,
     managed_sample,
     mirror_sample,
@@ -134,6 +136,7 @@ async def _make(archive: Path) -> None:
         await bucket_sample.make(directory)
         await iceberg_sample.make(directory)
         await checkpoint_sample.make(directory)
+        expected["since format 18"] = await durability_sample.make(directory)
         expected["version"] = __version__
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         with tarfile.open(archive, "w:xz") as packed:
@@ -146,6 +149,7 @@ async def _make(archive: Path) -> None:
                 *bucket_sample.FOLDERS,
                 *iceberg_sample.FOLDERS,
                 checkpoint_sample.FOLDER,
+                durability_sample.FOLDER,
                 "expected.json",
             ):
                 packed.add(directory / name, name, filter=_without_ballast)

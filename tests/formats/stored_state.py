@@ -111,6 +111,11 @@ def describe_format_5(directory: Path) -> dict[str, Any]:
     }
 
 
+def describe_format_18(directory: Path) -> dict[str, Any]:
+    """The state that format 18 has added to a controller's directory, as JSON has it."""
+    return {topic.name: [topic.origin.name, topic.default_min_isr] for topic in _image(directory).topics}
+
+
 def describe_format_7(directory: Path) -> dict[str, Any]:
     """The state that format 7 has added, as JSON has it. An unreadable manifest would pass for none."""
     listings = {

@@ -14,7 +14,7 @@ from kraft.client.cluster import ClusterClient
 from kraft.launch.local_cluster import plan_cluster
 from kraft.process.clock import SystemClock
 from metadata.levels import Level
-from tests.formats import sample_cluster, secured_sample, stored_state
+from tests.formats import durability_sample, sample_cluster, secured_sample, stored_state
 from tests.own_nodes import OwnNodes
 from tests.waiting import PatientObserver
 
@@ -69,6 +69,9 @@ async def test_a_released_format_opens_whole(tmp_path: Path) -> None:
         assert stored_state.describe_format_3(tmp_path) == expected.pop("since format 3")
     if "since format 7" in expected:
         assert stored_state.describe_format_7(tmp_path) == expected.pop("since format 7")
+    if "since format 18" in expected:
+        defaults = stored_state.describe_format_18(tmp_path / durability_sample.FOLDER)
+        assert defaults == expected.pop("since format 18")
     if "since format 4" in expected:
         await secured_sample.check(tmp_path, expected.pop("since format 4"))
     expected.pop("since format 5", None)  # see test_founded_node.py

@@ -290,6 +290,41 @@ async def test_a_new_cluster_with_an_old_voter_waits_for_the_command(mixed: Mixe
     assert f"the cluster has cluster.version {NEWEST_LEVEL}" in await refusal_of(mixed.old, 103)
 
 
+@pytest.mark.parametrize("old_site", ["0.21.0"], indirect=True)
+async def test_the_defaults_of_topics_wait_for_level_18(mixed: MixedCluster) -> None:
+    admin = mixed.observed.admin
+
+    async def shapes(*names: str) -> list[tuple[int, int]]:
+        """The replicas and the minimum of each topic."""
+        minimums = await admin.min_insync_replicas(names)
+        return [(len((await admin.topic(name)).partitions[0].replicas), minimums[name]) for name in names]
+
+    await mixed.start(mixed.old, *mixed.old.processes)
+    await mixed.until_whole()
+    await admin.create_topic("orders", partitions=PARTITIONS, replication_factor=3)
+    await admin.create_topic("lax", replication_factor=3, configs={"min.insync.replicas": "1"})
+    await mixed.until_whole()
+    topics = ["orders", *[await mixed.observed.create_topic(1) for _ in range(2)]]
+    async with kraft.connect(mixed.new.plan.bootstrap) as client:
+        work = Work(mixed, client, topics)
+        await work.replace(mixed.new, 101, 1, 102, 2, 103, 3)
+        await admin.create_topic("unnamed")
+        await admin.create_topic("three", replication_factor=3)
+        await work.replace(mixed.old, 3, 103, 2, 102, 1, 101)
+        assert await shapes("orders", "unnamed", "three") == [(3, 1), (1, 1), (3, 1)]
+        await work.replace(mixed.new, 1, 2, 3, 101, 102, 103)
+
+        preview = await until(lambda: mixed.command("features upgrade", None), lambda shown: not shown.status)
+        assert "rises from 1 to 2 for __consumer_offsets, orders, three." in " ".join(preview.stderr.split())
+        await mixed.finalize()
+        await admin.create_topic("new")
+        await mixed.until_whole()
+        names = ("orders", "three", "new", "lax", "unnamed")
+        await until(lambda: shapes(*names), lambda found: found == [(3, 2), (3, 2), (3, 2), (3, 1), (1, 1)])
+        await work.replace(mixed.new, 1)
+        await work.check()
+
+
 async def test_the_latest_release_mixes_and_returns_under_a_running_queue(mixed: MixedCluster) -> None:
     level = RELEASES[LATEST].format
     old = mixed.old

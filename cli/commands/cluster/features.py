@@ -21,6 +21,7 @@ from kraft.admin.operations.errors import invalid
 
 _Name = Annotated[str, typer.Argument(metavar="FEATURE", help="A name from `kraft features list`")]
 _Unsafe = Annotated[bool, typer.Option("--unsafe", help="Even if metadata is lost")]
+_NAMED_TOPICS: Final = 20
 _MAX_LEVEL: Final = 2**15 - 1
 _FINAL_UPGRADES: Final = {
     "cluster.version": "Afterwards no node can go back to a release that lacks this level.",
@@ -125,6 +126,17 @@ async def _change(session: Invocation, plan: FeaturePlan, *, unsafe: bool = Fals
         await _carry_out(session, [plan], plan, unsafe=unsafe)
 
 
+def _describe_rise(topics: Sequence[str]) -> str:
+    names = ", ".join(topics[:_NAMED_TOPICS])
+    if len(topics) > _NAMED_TOPICS:
+        names += f" and {len(topics) - _NAMED_TOPICS:,} more topics, which `-o json` lists"
+    return (
+        f"min.insync.replicas rises from 1 to 2 for {names}. Writes with acks=all then wait while only one "
+        "replica is in sync. To keep 1, set min.insync.replicas=1 on a topic, or for the cluster after the "
+        "upgrade."
+    )
+
+
 async def _carry_out(
     session: Invocation, plans: Sequence[FeaturePlan], result: object, *, unsafe: bool = False
 ) -> None:
@@ -136,6 +148,7 @@ async def _carry_out(
         session.warn(
             *(f"{each.name} {each.after} cannot be undone. {_FINAL_UPGRADES[each.name]}" for each in final)
         )
+    session.warn(*(_describe_rise(plan.rising_topics) for plan in plans if plan.rising_topics))
     if session.proceeds(action, impact):
         await apply_feature_change(session.target, *plans)
         session.done(action)

@@ -81,7 +81,10 @@ _Groups = Annotated[
 _Replicas = Annotated[
     int | None,
     typer.Option(
-        "--replication-factor", metavar="N", min=1, help="Replicas of new topics (default: as in the source)"
+        "--replication-factor",
+        metavar="N",
+        min=1,
+        help="Replicas of new topics (default: at least the source's)",
     ),
 ]
 _Append = Annotated[bool, typer.Option("--append", help="Allow a destination that has other records")]

@@ -178,7 +178,12 @@ async def _describe(target: Target, topics: Sequence[CachedTopic], options: argp
     partitions = await _partitions(target, names, options.partition_size_limit_per_response)
     filters = {each for each in _FILTERS if is_given(options, each)}
     for topic in topics:
-        overrides = {it.key: it.value for it in configs[topic.name].configs if it.source != "default"}
+        # Kafka 4 always stores a minimum for the cluster, and so lists that key for each topic.
+        overrides = {
+            config.key: config.value
+            for config in configs[topic.name].configs
+            if config.source != "default" or config.key == "min.insync.replicas"
+        }
         if not filters and (overrides or not options.topics_with_overrides):
             print(_topic_line(topic, overrides, partitions[topic.name]))
         min_isr = int(configs[topic.name].values()["min.insync.replicas"])

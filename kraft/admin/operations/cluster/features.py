@@ -4,11 +4,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kafkawire.versions.admin import UpgradeType
+from kraft.admin.operations.cluster.rising_minimums import SAFE_DEFAULTS_LEVEL, rising_topics
 from kraft.admin.operations.errors import check, not_found
 from kraft.admin.operations.requests import ask_all, ask_controller, timeout_ms, wait_until_visible
 from kraft.admin.operations.target import Target
@@ -35,12 +37,16 @@ class FeatureList(msgspec.Struct, frozen=True):
 
 
 class FeaturePlan(msgspec.Struct, frozen=True):
-    """A change of level that the controller has validated."""
+    """A change of level that the controller has validated.
+
+    The `min.insync.replicas` of the `rising_topics` becomes 2 with this level.
+    """
 
     name: str
     before: int
     after: int
     upgrade_type: UpgradeType
+    rising_topics: tuple[str, ...] = ()
 
 
 async def list_features(target: Target) -> FeatureList:
@@ -84,7 +90,7 @@ async def plan_feature_change(
     plan = FeaturePlan(name, known[name].before, known[name].after if level is None else level, upgrade_type)
     if plan.before != plan.after:
         await _update(target, [plan], validate_only=True)
-    return plan
+    return await _with_rising_topics(target, plan)
 
 
 async def plan_upgrade(target: Target) -> tuple[FeaturePlan, ...]:
@@ -92,7 +98,13 @@ async def plan_upgrade(target: Target) -> tuple[FeaturePlan, ...]:
     plans = tuple(each for each in await _highest_upgrades(target) if each.before < each.after)
     if plans:
         await _update(target, plans, validate_only=True)
-    return plans
+    return tuple([await _with_rising_topics(target, plan) for plan in plans])
+
+
+async def _with_rising_topics(target: Target, plan: FeaturePlan) -> FeaturePlan:
+    if plan.name == "cluster.version" and plan.before < SAFE_DEFAULTS_LEVEL <= plan.after:
+        return replace(plan, rising_topics=await rising_topics(target))
+    return plan
 
 
 async def _highest_upgrades(target: Target) -> list[FeaturePlan]:

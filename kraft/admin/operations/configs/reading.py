@@ -53,6 +53,7 @@ class ConfigScope(StrEnum):
 
 
 KEEPS_TASKS: Final = "retention.keep.unfinished.tasks"
+_FILE: Final = 4
 _DEFAULT: Final = 5
 _INHERITED: Final = (2, 3, 4, _DEFAULT)
 _SOURCES: Final = {
@@ -163,6 +164,12 @@ async def resource_values(
         {each.resource_name: resource_configs(each).values() for each in results if not each.error_code},
         {each.resource_name: _failure(scope, each) for each in results if each.error_code},
     )
+
+
+async def is_set_in_file(target: Target, topic: str, key: str) -> bool:
+    """Whether the responding broker's file has a default for a topic's key, even one that is overridden."""
+    results = await _ask_in_parts(target, describe_request(ConfigScope.TOPIC, [topic], [key]))
+    return any(_synonym(entry, (_FILE,)) is not None for result in results for entry in result.configs)
 
 
 async def _ask_in_parts(target: Target, request: DescribeConfigsRequest) -> list[_Result]:

@@ -45,6 +45,7 @@ class QueuePlan(msgspec.Struct, frozen=True):
     """A validated change of a queue. Only a new queue has `starts`.
 
     The dead letter topic `new_topic` is created. `opened_topic` exists, and begins to take dead letters.
+    `new_topic_replicas` is set if a topic of the queue has more replicas than the cluster's default.
     """
 
     name: str
@@ -53,6 +54,7 @@ class QueuePlan(msgspec.Struct, frozen=True):
     new_topic_configs: dict[str, str] = {}
     opened_topic: str | None = None
     starts: tuple[OffsetChange, ...] = ()
+    new_topic_replicas: int | None = None
 
 
 class PurgePlan(msgspec.Struct, frozen=True):
@@ -89,7 +91,8 @@ async def apply_queue_plan(target: Target, plan: QueuePlan) -> None:
     if plan.starts:
         await _require_unused(target, plan.name)
     if plan.new_topic is not None:
-        await create_topic(target, plan.new_topic, configs=plan.new_topic_configs)
+        factor = plan.new_topic_replicas or -1
+        await create_topic(target, plan.new_topic, replication_factor=factor, configs=plan.new_topic_configs)
     if plan.opened_topic is not None:
         await alter_configs(target, ConfigScope.TOPIC, {plan.opened_topic: _OPEN})
     await apply_config_change(target, ConfigPlan(ConfigScope.GROUP, plan.settings))
@@ -138,8 +141,13 @@ async def _plan_settings(
         sizes = [int(each[_MAX_BYTES]) for each in values.values() if _MAX_BYTES in each]
         room = {_MAX_BYTES: str(min(max(sizes) + _HEADER_BYTES, 2**31 - 1))} if sizes else {}
         configs = _OPEN | _LASTING | room
-        await create_topic(target, dead_letter_topic, configs=configs, validate_only=True)
-        return replace(plan, new_topic=dead_letter_topic, new_topic_configs=configs)
+        trial = await create_topic(target, dead_letter_topic, configs=configs, validate_only=True)
+        served = await fetch_topics(target, names[1:])
+        most = max((len(topic.partitions[0].replicas) for topic in served), default=0)
+        replicas = most if most > (trial.replication_factor or most) else None
+        return replace(
+            plan, new_topic=dead_letter_topic, new_topic_configs=configs, new_topic_replicas=replicas
+        )
     if values.get(dead_letter_topic, {}).get(TAKES_DEAD_LETTERS) == "true":
         return plan
     await alter_configs(target, ConfigScope.TOPIC, {dead_letter_topic: _OPEN}, validate_only=True)

@@ -84,6 +84,14 @@ async def create_topic(
     return TopicCreation(name, count, factor, created)
 
 
+async def default_factor(target: Target, name: str) -> int:
+    """The replication factor that the missing topic `name` would get by default; 0 if that is unknown."""
+    try:
+        return (await create_topic(target, name, validate_only=True)).replication_factor or 0
+    except OperationError:  # the creation itself reports what is wrong
+        return 0
+
+
 async def creation_differences(
     target: Target,
     existing: TopicCreation,

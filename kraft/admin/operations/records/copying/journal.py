@@ -27,7 +27,7 @@ from kraft.admin.operations.records.scanning.ranges import offsets_at
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.requests import repeat_until
 from kraft.admin.operations.target import Target
-from kraft.admin.operations.topics.changes import create_topic
+from kraft.admin.operations.topics.changes import create_topic, default_factor
 from kraft.admin.operations.topics.lookup import fetch_topics, require_topic
 from kraft.admin.operations.topics.offsets import LATEST
 from kraft.client.cluster import CachedTopic
@@ -113,6 +113,8 @@ class CopyJournal:
         """Create the journal's topic, unless the topic exists."""
         if not await fetch_topics(self._target, [JOURNAL_TOPIC]):
             replicas = min(3, await most_replicas(self._target))
+            if await default_factor(self._target, JOURNAL_TOPIC) >= replicas:
+                replicas = -1  # the topic then grows with its cluster
             await create_topic(
                 self._target,
                 JOURNAL_TOPIC,

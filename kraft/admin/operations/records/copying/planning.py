@@ -30,6 +30,7 @@ from kraft.admin.operations.records.scanning.ranges import (
 )
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.changes import default_factor
 from kraft.admin.operations.topics.lookup import STATE_TOPICS, fetch_topics, topic_id_of
 from kraft.admin.operations.topics.offsets import EARLIEST
 from kraft.client.admin import Admin
@@ -63,10 +64,14 @@ class CopyOptions(msgspec.Struct, frozen=True):
 
 
 class NewTopicCopy(msgspec.Struct, frozen=True):
-    """The settings of a destination that has to be created."""
+    """The settings of a destination that has to be created.
+
+    With `has_default_factor`, the creation names no factor, so that the topic can grow with its cluster.
+    """
 
     replication_factor: int
     configs: dict[str, str]
+    has_default_factor: bool = False
 
 
 class TopicCopy(msgspec.Struct, frozen=True):
@@ -200,7 +205,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         back = await self.promotions.way_back(topic.name, name, existing)
         leads_back = self.promotions.leads_back(topic.name, name)
         if existing is None:
-            create, notes = await self._new_topic(topic)
+            create, notes = await self._new_topic(topic, name)
         else:
             key = copy_id(topic, existing, query, back.offsets)
             positions = self.journal.positions.get(key)
@@ -301,16 +306,19 @@ class CopyPlanner(msgspec.Struct, frozen=True):
                 continue
             yield f"offsets {gap[0]} to {gap[-1]} of partition {each} are not copied: {cause}"
 
-    async def _new_topic(self, topic: CachedTopic) -> tuple[NewTopicCopy, list[str]]:
+    async def _new_topic(self, topic: CachedTopic, destination: str) -> tuple[NewTopicCopy, list[str]]:
         admin = Admin(self.source.cluster)
         before = len(topic.partitions[0].replicas) or 3  # Event Hubs keeps three copies, and lists none
         replicas = self.options.replication_factor or min(before, await most_replicas(self.receiver))
+        default = 0 if self.options.replication_factor else await default_factor(self.receiver, destination)
+        replicas = max(replicas, default)
         effective = await admin.effective_configs(topic.name, INHERITED_KEYS)
-        configs, notes = configs_of_copy(await admin.topic_configs(topic.name), effective, replicas)
+        own = await admin.topic_configs(topic.name)
+        configs, notes = configs_of_copy(own, effective, replicas, has_default_factor=replicas == default)
         if replicas < before and self.options.replication_factor is None:
             noun = "brokers" if replicas == len(self.receiver.cluster.brokers) else "machines"
             notes.append(f"the replication factor becomes {replicas}, the number of {noun}")
-        return NewTopicCopy(replicas, configs), notes
+        return NewTopicCopy(replicas, configs, has_default_factor=replicas == default), notes
 
     async def _check_existing(
         self, topic: CachedTopic, held: TopicRanges, back: WayBack, *, resumes: bool

@@ -287,7 +287,7 @@ class CopyRun:
                 self._receiver,
                 name,
                 partitions=copy.partitions,
-                replication_factor=new.replication_factor,
+                replication_factor=-1 if new.has_default_factor else new.replication_factor,
                 configs=new.configs,
             )
         except OperationError as error:

@@ -42,7 +42,11 @@ _LEFT_OUT: Final = {
 
 
 def configs_of_copy(
-    own: Mapping[str, str], effective: Mapping[str, str], replication_factor: int
+    own: Mapping[str, str],
+    effective: Mapping[str, str],
+    replication_factor: int,
+    *,
+    has_default_factor: bool = False,
 ) -> tuple[dict[str, str], list[str]]:
     """The copy's configs, and a note for each difference. `effective` has the source's INHERITED_KEYS."""
     source = {
@@ -64,6 +68,8 @@ def configs_of_copy(
     if int(configs.get("min.insync.replicas", 1)) > replication_factor:
         configs["min.insync.replicas"] = str(replication_factor)
         notes.append(f"min.insync.replicas becomes {replication_factor}, the number of replicas")
+        if has_default_factor and replication_factor == 1:  # a 1 of its own would stay when the topic grows
+            del configs["min.insync.replicas"]
     return configs, notes
 
 
