@@ -63,5 +63,5 @@ def reset_duration_ms(reset: str) -> int | None:
     found = re.fullmatch(_BY_DURATION, reset)
     if found is None:
         return None
-    days, hours, minutes, seconds = (int(each or 0) for each in found.groups()[:4])
+    days, hours, minutes, seconds = (int(digits or 0) for digits in found.groups()[:4])
     return (((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000 + int(f"{found[5] or ''}000"[:3])

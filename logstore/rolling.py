@@ -64,8 +64,8 @@ def rolling(content: LogContent) -> Change:
         unsynced = yield from content.changes.in_thread(write)
         segments.roll(offset, content.config, content.now_ms)
     except StorageError:
-        for each in (entries_path, path):  # a recovery would end the old segment at this offset
-            storage.remove(each)
+        for file in (entries_path, path):  # a recovery would end the old segment at this offset
+            storage.remove(file)
         raise
     content.durability.unsynced += unsynced
     content.durability.names_changed = True

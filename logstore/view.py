@@ -154,7 +154,9 @@ class LogView:
     def aborts_between(self, start: int, end: int) -> list[AbortedTransaction]:
         """The aborted transactions whose markers lie in [start, end). Raises KafkaError in a barred log."""
         found = list(
-            takewhile(lambda each: each.last_offset < end, self._content.segments.aborted_from(start))
+            takewhile(
+                lambda transaction: transaction.last_offset < end, self._content.segments.aborted_from(start)
+            )
         )
         if self._content.is_barred:
             batches = self.read_unverified(start, 2**31, end)

@@ -75,9 +75,9 @@ def _converted(data: memoryview, limit: int) -> bytes:
             raise KafkaError(error.code, f"the message at offset {offset}: {error.message}") from error
     batches = []
     # Compaction leaves gaps, and a built batch has consecutive offsets.
-    for _, numbered in groupby(enumerate(messages), lambda each: each[1].offset - each[0]):
+    for _, numbered in groupby(enumerate(messages), lambda pair: pair[1].offset - pair[0]):
         run = [message for _, message in numbered]
-        records = [(each.timestamp, each.key, each.value) for each in run]
+        records = [(message.timestamp, message.key, message.value) for message in run]
         batches.append(build_batch(records, base_offset=run[0].offset))
     return b"".join(batches)
 
@@ -110,12 +110,12 @@ def _unwrapped(entry: memoryview) -> tuple[list[_Message], int]:
     entries = list(_entries(unpacked))
     inner = list(map(_message, entries))
     is_whole = inner and sum(map(len, entries)) == len(unpacked)
-    if not is_whole or any(each.attributes & COMPRESSION_MASK for each in inner):
+    if not is_whole or any(message.attributes & COMPRESSION_MASK for message in inner):
         raise _corrupt("the compressed messages are malformed")
     shift = wrapper.offset - inner[-1].offset if wrapper.magic else 0
     if wrapper.magic and wrapper.attributes & LOG_APPEND_TIME:
-        inner = [each._replace(timestamp=wrapper.timestamp) for each in inner]
-    return [each._replace(offset=each.offset + shift) for each in inner], len(unpacked)
+        inner = [message._replace(timestamp=wrapper.timestamp) for message in inner]
+    return [message._replace(offset=message.offset + shift) for message in inner], len(unpacked)
 
 
 def _message(entry: memoryview) -> _Message:

@@ -69,7 +69,7 @@ def uniform_runs(payload: Buffer, count: int) -> list[UniformRun] | None:
         runs.append(run)
         start += len(run.table)
         if start == len(payload):
-            return runs if sum(each.length for each in runs) == count else None
+            return runs if sum(found_run.length for found_run in runs) == count else None
     return None
 
 

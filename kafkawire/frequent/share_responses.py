@@ -87,10 +87,10 @@ def _write_partition(
     )
     if is_fetch:
         out.append(unsigned(result.size + 1))
-        payloads += [at for at, each in enumerate(result.batches, len(out)) if type(each) not in _IN_MEMORY]
+        payloads += [at for at, part in enumerate(result.batches, len(out)) if type(part) not in _IN_MEMORY]
         out += result.batches
         out.append(unsigned(len(result.acquired) + 1))
-        out += [_ACQUIRED.pack(*each) for each in result.acquired]
+        out += [_ACQUIRED.pack(*acquired) for acquired in result.acquired]
     out.append(b"\0")
 
 
@@ -99,7 +99,7 @@ def _frame(out: list[Any], payloads: list[int]) -> list[Any]:
     if not payloads:
         out[0] = _INT32.pack(sum(map(len, out)))
         return [b"".join(out)]
-    out[0] = _INT32.pack(sum(len(each) if type(each) in _IN_MEMORY else each.size for each in out))
+    out[0] = _INT32.pack(sum(len(part) if type(part) in _IN_MEMORY else part.size for part in out))
     parts: list[Any] = []
     start = 0
     for position in payloads:

@@ -34,7 +34,10 @@ class PutVersion(Struct, frozen=True, tag=True):
     def targets(self) -> Iterator[Place]:
         """The versions that this version refers to."""
         context = context_of(qualified(self.subject))
-        return ((qualified(each.subject, context), each.version) for each in self.content.references)
+        return (
+            (qualified(reference.subject, context), reference.version)
+            for reference in self.content.references
+        )
 
 
 class PutConfig(Struct, frozen=True, tag=True):

@@ -30,8 +30,8 @@ def make_storable(rule_set: GivenRuleSet | None) -> None:
     """
     if rule_set is None:
         return
-    for rules in (each for each in rule_set.values() if isinstance(each, list)):
-        for rule in (each for each in rules if isinstance(each, dict)):
+    for rules in (rules for rules in rule_set.values() if isinstance(rules, list)):
+        for rule in (rule for rule in rules if isinstance(rule, dict)):
             if isinstance(rule.get("params"), dict):
                 _make_texts(rule["params"])
             _drop_misfits(rule, Rule, _RULE_FIELDS)

@@ -46,7 +46,7 @@ class Audience:
         return step not in self._ignored
 
     def _note(self, queue: str, priority: int, is_ignored: bool) -> None:
-        if is_ignored and all(each != queue for each, _ in self._ignored):
+        if is_ignored and all(ignored_queue != queue for ignored_queue, _ in self._ignored):
             _log.warning("tasks of queue %r lose their priority. Upgrade its workers", queue)
         (self._ignored.add if is_ignored else self._ignored.discard)((queue, priority))
 

@@ -31,7 +31,7 @@ _BATCH = 1000
 async def topics_of(runtime: ClientRuntime, topic: str) -> list[str]:
     """The existing topics of a queue: its own topic, and those of its priorities."""
     with explained():
-        own = [each.name for each in describe_topics(await runtime.cluster.metadata([topic]))]
+        own = [described.name for described in describe_topics(await runtime.cluster.metadata([topic]))]
     return own + await find_priority_topics(runtime, [topic])
 
 
@@ -41,12 +41,17 @@ async def _offsets(runtime: ClientRuntime, topic: str, time: int, *, committed_o
     partitions = [TopicPartition(topic, index) for index in range(await runtime.partition_count(topic))]
     lookup = OffsetLookup(runtime.cluster, timeout, committed_only=committed_only)
     async with asyncio.timeout(timeout):
-        return {each.partition: at.offset for each, at in (await lookup.by_time(partitions, time)).items()}
+        return {
+            partition.partition: at.offset
+            for partition, at in (await lookup.by_time(partitions, time)).items()
+        }
 
 
 async def _spans(runtime: ClientRuntime, topic: str) -> dict[int, range]:
     """The offsets of each partition."""
-    starts, ends = [await _offsets(runtime, topic, each, committed_only=True) for each in (EARLIEST, LATEST)]
+    starts, ends = [
+        await _offsets(runtime, topic, timestamp, committed_only=True) for timestamp in (EARLIEST, LATEST)
+    ]
     return {index: range(start, ends[index]) for index, start in starts.items()}
 
 
@@ -83,21 +88,23 @@ async def _progress(runtime: ClientRuntime, group: str, topic: str) -> list[Any]
         [asked(group, [asked.DescribeShareGroupOffsetsRequestTopic(topic, indexes)])]
     )
     described = await _ask(runtime, group, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request)
-    return [each for found in described.topics for each in found.partitions if not each.error_code]
+    return [
+        partition for found in described.topics for partition in found.partitions if not partition.error_code
+    ]
 
 
 async def was_consumed(runtime: ClientRuntime, group: str, topic: str) -> bool:
     """Whether the group has ever read the topic."""
-    return any(each.start_offset >= 0 for each in await _progress(runtime, group, topic))
+    return any(partition.start_offset >= 0 for partition in await _progress(runtime, group, topic))
 
 
 async def count(runtime: ClientRuntime, group: str, topic: str) -> int:
     """The number of unfinished offsets, with the tasks that workers hold and without the delayed tasks."""
     with explained():
         counts = {index: len(span) for index, span in (await _spans(runtime, topic)).items()}
-        for each in await _progress(runtime, group, topic):
-            if each.lag >= 0 and each.partition_index in counts:
-                counts[each.partition_index] = min(counts[each.partition_index], each.lag)
+        for partition in await _progress(runtime, group, topic):
+            if partition.lag >= 0 and partition.partition_index in counts:
+                counts[partition.partition_index] = min(counts[partition.partition_index], partition.lag)
     return sum(counts.values())
 
 
@@ -105,7 +112,7 @@ async def _count_records(runtime: ClientRuntime, group: str, topic: str) -> int:
     """`count` without the transactions' markers. This reads the unfinished part of the topic."""
     spans = await _spans(runtime, topic)
     total = 0
-    progress = {each.partition_index: each for each in await _progress(runtime, group, topic)}
+    progress = {partition.partition_index: partition for partition in await _progress(runtime, group, topic)}
     async with span_feed(runtime, topic) as feed:
         feed.handout.seek({TopicPartition(topic, index): span.stop for index, span in spans.items()})
         for index, span in spans.items():
@@ -113,7 +120,7 @@ async def _count_records(runtime: ClientRuntime, group: str, topic: str) -> int:
             found = 0
             start = span.start if known is None else max(span.start, known.start_offset)
             async for records in read_span(feed, TopicPartition(topic, index), start, span.stop):
-                found += sum(each.partition == index for each in records)
+                found += sum(record.partition == index for record in records)
             total += found if known is None or known.lag < 0 else min(found, known.lag)
     return total
 
@@ -135,7 +142,9 @@ async def delete_before(runtime: ClientRuntime, group: str, topic: str, time_ms:
         before = await count(runtime, group, topic)
         # The ends are read first, so they exclude a record that arrives between the two lookups.
         ends, later = [await _offsets(runtime, topic, e, committed_only=True) for e in (LATEST, time_ms)]
-        await _delete(runtime, topic, ends | {index: each for index, each in later.items() if each >= 0})
+        await _delete(
+            runtime, topic, ends | {index: offset for index, offset in later.items() if offset >= 0}
+        )
         return max(0, before - await count(runtime, group, topic))
 
 
@@ -160,11 +169,11 @@ async def delayed_keys(runtime: ClientRuntime, topic: str) -> list[bytes]:
     end = (await _offsets(runtime, partition.topic, LATEST, committed_only=True))[0]
     async with span_feed(runtime, partition.topic) as feed:
         async for records in read_span(feed, partition, 0, end):
-            for each in records:
-                if each.raw_value is None:
-                    waiting.pop(each.raw_key or b"", None)
-                elif each.raw_key:
-                    waiting[each.raw_key] = None
+            for record in records:
+                if record.raw_value is None:
+                    waiting.pop(record.raw_key or b"", None)
+                elif record.raw_key:
+                    waiting[record.raw_key] = None
     return list(waiting)
 
 

@@ -118,8 +118,8 @@ class StoredBindings:
 
     async def remove(self, entries: Iterable[Entry | Mark], *, confirms: bool = True) -> None:
         """Remove entries."""
-        for each in entries:
-            record = EncodedRecord(await self._topics.of_bindings(), None, msgspec.json.encode(each))
+        for entry in entries:
+            record = EncodedRecord(await self._topics.of_bindings(), None, msgspec.json.encode(entry))
             await self._topics.send(record, confirms=confirms)
         if confirms and self._is_followed:
             await self.entries(fresh=True)

@@ -94,7 +94,7 @@ class Channel(ConsumingChannel):
     def exchange_delete(self, exchange: str, **_: object) -> None:
         """Remove an exchange's bindings of shared queues."""
         self._declared.exchanges.pop(exchange, None)
-        self._unbind(lambda each: each.exchange == exchange)
+        self._unbind(lambda binding: binding.exchange == exchange)
 
     def exchange_bind(self, *_: object, **__: object) -> None:
         """Refuse, as Redis's transport does."""
@@ -167,29 +167,29 @@ class Channel(ConsumingChannel):
         if (kind := self._declared.exchanges.get(exchange)) is not None:
             return kind
         entries = self._client.call(self._client.stored.entries, fresh=True)
-        return next((each.kind for each in entries if each.exchange == exchange), default)
+        return next((entry.kind for entry in entries if entry.exchange == exchange), default)
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: object) -> None:
         """Remove a binding."""
 
-        def is_meant(each: Binding) -> bool:
-            return (each.queue, each.exchange, each.key) == (queue, exchange, routing_key or "")
+        def is_meant(binding: Binding) -> bool:
+            return (binding.queue, binding.exchange, binding.key) == (queue, exchange, routing_key or "")
 
         if (mailbox := self._mailbox(queue)) is None:
             self._unbind(is_meant)
-        for each in filter(is_meant, mailbox.bindings.copy() if mailbox else ()):
-            self._client.call(self._client.mailboxes.bind, each, is_bound=False)
+        for binding in filter(is_meant, mailbox.bindings.copy() if mailbox else ()):
+            self._client.call(self._client.mailboxes.bind, binding, is_bound=False)
 
     def _unbind(self, is_meant: Callable[[Binding], bool]) -> None:
         client = self._client
-        self._declared.bindings = {each for each in self._declared.bindings if not is_meant(each)}
+        self._declared.bindings = {binding for binding in self._declared.bindings if not is_meant(binding)}
         stored = client.call(client.stored.bindings)
-        client.call(client.stored.remove, [each for each in stored if is_meant(each)])
+        client.call(client.stored.remove, [binding for binding in stored if is_meant(binding)])
 
     def list_bindings(self) -> list[tuple[str, str, str]]:
         """The queue, the exchange and the key of each shared queue's binding."""
         stored = self._client.call(self._client.stored.bindings)
-        return sorted({(each.queue, each.exchange, each.key) for each in stored})
+        return sorted({(binding.queue, binding.exchange, binding.key) for binding in stored})
 
     def queue_purge(self, queue: str, **_: object) -> int:
         """Delete a queue's messages, also the delayed tasks, and return their number."""
@@ -207,7 +207,7 @@ class Channel(ConsumingChannel):
         options = self._client.options
         topics = await backlog.topics_of(runtime, options.queue_topic(queue))
         survey = backlog.purge if purges else backlog.count
-        return sum([await survey(runtime, options.namespace, each) for each in topics]) if topics else None
+        return sum([await survey(runtime, options.namespace, topic) for topic in topics]) if topics else None
 
     def queue_delete(self, queue: str, if_empty: bool = False, **_: object) -> None:
         """Delete a queue's messages and bindings. A shared queue's topics stay."""
@@ -217,7 +217,7 @@ class Channel(ConsumingChannel):
                 client.call(client.mailboxes.delete, queue)
         elif not (if_empty and client.call(self._survey, queue, purges=False)):
             self.queue_purge(queue)
-            self._unbind(lambda each: each.queue == queue)
+            self._unbind(lambda binding: binding.queue == queue)
             client.call(client.stored.remove, [Mark("used", queue)])
             self._declared.queues.discard(queue)
 

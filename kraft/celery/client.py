@@ -52,7 +52,9 @@ class SharedClient:
     def acquire(cls, options: TransportOptions) -> SharedClient:
         """The process's connected client for these options. Each call needs a `release`."""
         with RENEWING:
-            client = next((each for each in _CLIENTS if each.options == options), None)
+            client = next(
+                (known_client for known_client in _CLIENTS if known_client.options == options), None
+            )
             if client is None:
                 _CLIENTS.append(client := cls(options))
             client._users += 1
@@ -116,8 +118,8 @@ class SharedClient:
         self.loop.apply(start)
 
     async def _end_chores(self) -> None:
-        for each in self._chores:
-            each.cancel()
+        for chore in self._chores:
+            chore.cancel()
         await asyncio.gather(*self._chores, return_exceptions=True)
 
 
@@ -138,9 +140,9 @@ def _take_results(options: TransportOptions) -> Results | None:
 def _pause_loops() -> None:
     """Let a fork wait until the event loops are idle, so the child inherits no half-imported module."""
     RENEWING.acquire()
-    for each in _CLIENTS:
-        each.loop.busy.acquire()
-        _PAUSED.append(each)
+    for client in _CLIENTS:
+        client.loop.busy.acquire()
+        _PAUSED.append(client)
 
 
 def _resume_loops() -> None:

@@ -158,8 +158,10 @@ class ConsumingChannel(StdChannel):  # type: ignore[misc]
 
     def _index_consumers(self) -> None:
         consumers = self._consumers.values()
-        self._by_queue = {each.queue: each for each in consumers if each.mailbox is None}
-        self._mailboxes = [(each.mailbox, each) for each in consumers if each.mailbox is not None]
+        self._by_queue = {consumer.queue: consumer for consumer in consumers if consumer.mailbox is None}
+        self._mailboxes = [
+            (consumer.mailbox, consumer) for consumer in consumers if consumer.mailbox is not None
+        ]
 
     def basic_cancel(self, consumer_tag: str, **_: object) -> None:
         """End a consumer. Its unacknowledged tasks keep their locks until the channel closes."""

@@ -47,7 +47,7 @@ async def hold(runtime: ClientRuntime, options: TransportOptions, stored: Stored
         await stored.add(binding)
         marks = await _closing(stored)
         since_ms = runtime.clock_ms() - _MARK_MS
-        is_closing = any(each.queue == queue and time > since_ms for each, time in marks.items())
+        is_closing = any(mark.queue == queue and time > since_ms for mark, time in marks.items())
         if not is_closing and binding in await stored.bindings():
             break
         await backoff.pause()
@@ -57,7 +57,7 @@ async def hold(runtime: ClientRuntime, options: TransportOptions, stored: Stored
 
 
 async def _closing(stored: StoredBindings) -> dict[Mark, int]:
-    return {each: time for each, time in (await stored.marks()).items() if each.mark == "closing"}
+    return {mark: time for mark, time in (await stored.marks()).items() if mark.mark == "closing"}
 
 
 async def sweep(runtime: ClientRuntime, options: TransportOptions, stored: StoredBindings) -> None:
@@ -66,7 +66,7 @@ async def sweep(runtime: ClientRuntime, options: TransportOptions, stored: Store
     try:
         with explained():
             left_ms = runtime.clock_ms() - _MARK_MS
-            await stored.remove([each for each, time in (await _closing(stored)).items() if time <= left_ms])
+            await stored.remove([mark for mark, time in (await _closing(stored)).items() if time <= left_ms])
             subscribed = await backlog.subscribed_topics(runtime, options.namespace)
             for binding, time in (await stored.bindings()).items():
                 is_idle = binding.exchange == _EXCHANGE and time <= since_ms
@@ -96,12 +96,12 @@ async def _delete_unused(runtime: ClientRuntime, group: str, topic: str, since_m
         return False
     topics = await backlog.topics_of(runtime, topic)
     delayed = await with_delay_topics(runtime, topics) if topics else []
-    for each in delayed:
-        if await backlog.delayed_keys(runtime, each):
+    for topic_of_delays in delayed:
+        if await backlog.delayed_keys(runtime, topic_of_delays):
             return False
-    for each in topics:
-        if await backlog.count(runtime, group, each) or await backlog.has_record_since(
-            runtime, each, since_ms
+    for priority_topic in topics:
+        if await backlog.count(runtime, group, priority_topic) or await backlog.has_record_since(
+            runtime, priority_topic, since_ms
         ):
             return False
     for name in (*map(delay_topic, delayed), *reversed(topics)):

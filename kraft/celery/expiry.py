@@ -61,5 +61,10 @@ class Expiry:
         if runtime.clock_ms() < expired_ms or topic in await backlog.subscribed_topics(runtime, group):
             return
         topics = await backlog.topics_of(runtime, topic)
-        if count := sum([await backlog.delete_before(runtime, group, each, expired_ms) for each in topics]):
+        if count := sum(
+            [
+                await backlog.delete_before(runtime, group, priority_topic, expired_ms)
+                for priority_topic in topics
+            ]
+        ):
             _log.warning("%d messages of queue %r have expired, as its x-expires demands", count, queue)

@@ -56,10 +56,10 @@ class ReadyTasks:
 
     def extend(self, deliveries: Iterable[Delivery]) -> None:
         """Add deliveries, on the event loop."""
-        for each in deliveries:
-            if (rank := self._rank_of(each.partition.topic)) not in self._lines:
+        for delivery in deliveries:
+            if (rank := self._rank_of(delivery.partition.topic)) not in self._lines:
                 self._lines = dict(sorted({**self._lines, rank: deque[Delivery]()}.items()))
-            self._lines[rank].append(each)
+            self._lines[rank].append(delivery)
 
     def take(self) -> Delivery | None:
         """Remove the next delivery."""
@@ -130,11 +130,11 @@ class Intake:
         closing = self.subscriptions.remove(queue)
         waiting = [*iter(self.ready.take, None), *self._in_doubt]
         self._in_doubt = []
-        for each in waiting:
-            if self.subscriptions.queue_of(each.partition.topic) is None:
-                self._give_back(each)
+        for delivery in waiting:
+            if self.subscriptions.queue_of(delivery.partition.topic) is None:
+                self._give_back(delivery)
             else:
-                self.ready.extend([each])
+                self.ready.extend([delivery])
                 self._ring()
         await closing
 
@@ -209,19 +209,19 @@ class Intake:
     def _arrive(self, deliveries: list[Delivery]) -> None:
         make_room(self._runtime, self.subscriptions.group.dead_letter, deliveries)
         ordinary = []
-        for each in deliveries:
-            if self._lost and self._succeeds(each):
+        for delivery in deliveries:
+            if self._lost and self._succeeds(delivery):
                 continue
-            if self.subscriptions.queue_of(each.partition.topic) is None:
-                self._give_back(each)
-            elif not self._is_suspect(attempt := attempt_of(each)) or attempt > self.attempts:
-                ordinary.append(each)  # the channel rejects a task that has no attempt left
+            if self.subscriptions.queue_of(delivery.partition.topic) is None:
+                self._give_back(delivery)
+            elif not self._is_suspect(attempt := attempt_of(delivery)) or attempt > self.attempts:
+                ordinary.append(delivery)  # the channel rejects a task that has no attempt left
             elif self._has_suspect:
-                self._put_back(each)
+                self._put_back(delivery)
             else:
-                self._suspect = each
+                self._suspect = delivery
                 self._held_back = []
-                self._trial = asyncio.create_task(self._run_alone(each))
+                self._trial = asyncio.create_task(self._run_alone(delivery))
         (self.ready if self._held_back is None else self._held_back).extend(ordinary)
         self._take_outcomes()
         unsettled = self._member.unsettled
@@ -240,10 +240,12 @@ class Intake:
 
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
         self._end_doubts()
-        if lost := [each for each in deliveries if not _is_released(each)]:
+        if lost := [delivery for delivery in deliveries if not _is_released(delivery)]:
             text = "%d tasks of %s have lost their locks, and another worker may run them again: %s"
             _log.warning(text, len(lost), lost[0].partition.topic, reason)
-            self._lost |= {(each.partition_id, each.offset, each.timestamp): each for each in lost}
+            self._lost |= {
+                (delivery.partition_id, delivery.offset, delivery.timestamp): delivery for delivery in lost
+            }
             while len(self._lost) > _MOST_LOST:
                 del self._lost[next(iter(self._lost))]
 
@@ -253,8 +255,10 @@ class Intake:
         self._ring()
 
     def _end_doubts(self) -> None:
-        if decided := dict.fromkeys(each for each in self._in_doubt if each.is_held or each.is_lost):
-            self._in_doubt = [each for each in self._in_doubt if each not in decided]
+        if decided := dict.fromkeys(
+            delivery for delivery in self._in_doubt if delivery.is_held or delivery.is_lost
+        ):
+            self._in_doubt = [delivery for delivery in self._in_doubt if delivery not in decided]
             self.ready.extend(decided)
             self._ring()
 
@@ -340,8 +344,8 @@ class Intake:
         if self._is_closed:
             return
         self._take_outcomes()
-        for each in self._held_back or ():
-            self._settle(each, Outcome.GIVE_BACK)
+        for delivery in self._held_back or ():
+            self._settle(delivery, Outcome.GIVE_BACK)
         self._is_closed = True
         self._held_back = []
         timeout = cleanup_timeout(self._options.settings)

@@ -54,7 +54,9 @@ class Messages:
         """The messages of one priority step. Only the client's thread may ask for a new step."""
         if step not in self._by_step:  # other threads may be iterating, so the dictionary is replaced
             steps = sorted({step, *self._by_step})
-            self._by_step = {each: self._by_step.get(each, deque(maxlen=MOST_MESSAGES)) for each in steps}
+            self._by_step = {
+                known_step: self._by_step.get(known_step, deque(maxlen=MOST_MESSAGES)) for known_step in steps
+            }
         return self._by_step[step]
 
     def popleft(self) -> bytes:
@@ -63,8 +65,8 @@ class Messages:
 
     def clear(self) -> None:
         """Delete all messages."""
-        for each in self._by_step.values():
-            each.clear()
+        for messages in self._by_step.values():
+            messages.clear()
 
 
 def step_headers(step: int) -> HeaderList | None:
@@ -122,7 +124,7 @@ class Mailboxes:
         self, runtime: ClientRuntime, topics: Topics, stored: StoredBindings, results: Results | None
     ) -> None:
         mailboxes, position, expected = results or ([], None, OrderedDict())
-        self.by_name = {each.name: each for each in mailboxes}
+        self.by_name = {mailbox.name: mailbox for mailbox in mailboxes}
         self.expected = expected
         """The time from which replies may have come, for each reply queue that is not filled yet."""
         self.are_followed = not mailboxes
@@ -156,7 +158,7 @@ class Mailboxes:
 
     def declare(self, name: str) -> None:
         """Add a queue. The queue receives by its name from the next `follow` on."""
-        unused = [each for each in self.by_name.values() if each.ring is None]
+        unused = [mailbox for mailbox in self.by_name.values() if mailbox.ring is None]
         if len(unused) >= MOST_UNUSED:
             oldest = self.by_name.pop(unused[0].name)
             if is_result_queue(oldest.name):
@@ -176,7 +178,9 @@ class Mailboxes:
         """Note the end of a bound queue's consumer. As on Redis, only a broadcast's queue ends with it."""
         if (mailbox := self.by_name.get(name)) is not None:
             mailbox.is_released = True
-            if not mailbox.is_reached_by_name or all(each.kind == "fanout" for each in mailbox.bindings):
+            if not mailbox.is_reached_by_name or all(
+                binding.kind == "fanout" for binding in mailbox.bindings
+            ):
                 await self.delete(name)
 
     async def delete(self, name: str) -> None:
@@ -185,17 +189,21 @@ class Mailboxes:
         await self._let_go()
 
     def _exchanges(self) -> set[str]:
-        bound = {binding.exchange for each in self.by_name.values() for binding in each.bindings}
-        return bound | {""} if any(each.is_reached_by_name for each in self.by_name.values()) else bound
+        bound = {binding.exchange for mailbox in self.by_name.values() for binding in mailbox.bindings}
+        return bound | {""} if any(mailbox.is_reached_by_name for mailbox in self.by_name.values()) else bound
 
     def _announcements(self) -> set[Announcement]:
         mailboxes = self.by_name.values()
-        names = [each.name for each in mailboxes if each.is_reached_by_name and not is_generated(each.name)]
-        bindings = [binding for each in mailboxes for binding in each.bindings]
+        names = [
+            mailbox.name
+            for mailbox in mailboxes
+            if mailbox.is_reached_by_name and not is_generated(mailbox.name)
+        ]
+        bindings = [binding for mailbox in mailboxes for binding in mailbox.bindings]
         return {Announcement(queue=name, owner=self._owner) for name in names} | {
-            Announcement(each.exchange, each.kind)
-            for each in bindings
-            if not is_remote_control(each.exchange)
+            Announcement(binding.exchange, binding.kind)
+            for binding in bindings
+            if not is_remote_control(binding.exchange)
         }
 
     async def follow(self) -> None:
@@ -208,7 +216,7 @@ class Mailboxes:
                     feed = await self._open(exchange, opened)
                     self._tails[exchange] = asyncio.create_task(self._tail(exchange, feed, opened))
                     await asyncio.sleep(0)  # the task must begin, or its cancellation leaves the feed open
-                elif late := [each for name, each in self.by_name.items() if name in self.expected]:
+                elif late := [mailbox for name, mailbox in self.by_name.items() if name in self.expected]:
                     await self._fill(late[0])
                 elif untold := self._announcements() - self._announced:
                     await self._stored.add(announcement := untold.pop())
@@ -221,12 +229,16 @@ class Mailboxes:
     async def _let_go(self) -> None:
         """End the tails and the announcements of deleted queues. An exchange's announcement stays."""
         wanted = self._exchanges()
-        tails = [self._tails.pop(each) for each in sorted(self._tails.keys() - wanted)]
-        self._positions = {name: each for name, each in self._positions.items() if name in wanted}
-        for each in tails:
-            each.cancel()
+        tails = [self._tails.pop(name) for name in sorted(self._tails.keys() - wanted)]
+        self._positions = {name: position for name, position in self._positions.items() if name in wanted}
+        for tail in tails:
+            tail.cancel()
         await asyncio.gather(*tails, return_exceptions=True)
-        if gone := {each for each in self._announced if each.queue and each.queue not in self.by_name}:
+        if gone := {
+            announcement
+            for announcement in self._announced
+            if announcement.queue and announcement.queue not in self.by_name
+        }:
             self._announced -= gone
             with suppress(KafkaError):  # as after a killed process
                 await self._stored.remove(gone, confirms=False)
@@ -269,7 +281,7 @@ class Mailboxes:
         async with span_feed(self._runtime, partition.topic) as feed:
             if (start := await self._offset(feed, partition, mailbox.since_ms - _SKEW_MS)) >= 0:
                 async for records in read_span(feed, partition, start, end):
-                    earlier += (each.raw_value or b"" for each in records if each.raw_key == key)
+                    earlier += (record.raw_value or b"" for record in records if record.raw_key == key)
         for value in reversed(earlier):
             mailbox.put(value, first=True)
         self.expected.pop(mailbox.name, None)
@@ -296,9 +308,9 @@ class Mailboxes:
             value = record.raw_value or b""
             self._positions[exchange] = record.offset + 1
             if exchange:
-                for each in self.by_name.values():
-                    if any(bound.exchange == exchange and bound.matches(key) for bound in each.bindings):
-                        each.put(value, step=_step_of(record))
+                for mailbox in self.by_name.values():
+                    if any(bound.exchange == exchange and bound.matches(key) for bound in mailbox.bindings):
+                        mailbox.put(value, step=_step_of(record))
             elif key in self.by_name:
                 self.by_name[key].put(value, step=_step_of(record))
 

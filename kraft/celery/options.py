@@ -180,7 +180,7 @@ def _take_sending(given: dict[str, Any]) -> dict[str, Any]:
     if most is not None and (type(most) is not int or not 1024 <= most <= _MOST_BYTES):
         raise SettingsError(f"max_message_bytes={most!r} is wrong. Pass an int from 1024 to {_MOST_BYTES}.")
     steps = given.pop("priority_steps", _STEPS)
-    are_numbers = isinstance(steps, list | tuple | range) and all(type(each) is int for each in steps)
+    are_numbers = isinstance(steps, list | tuple | range) and all(type(step) is int for step in steps)
     if not are_numbers or not steps or min(steps) < 0 or list(steps) != sorted(steps):
         raise SettingsError(f"priority_steps={steps!r} is wrong. Pass ascending ints, such as [0, 3, 6, 9].")
     if (order := given.pop("queue_order_strategy", _ORDERS[0])) not in _ORDERS:
@@ -198,8 +198,8 @@ def _take_sending(given: dict[str, Any]) -> dict[str, Any]:
 
 def _servers(connection: Any) -> str:
     """All addresses of a URL such as "kraft://a:9092;kraft://b:9092". The client fails over by itself."""
-    others = (url_to_parts(each if "://" in each else f"kraft://{each}") for each in connection.alt)
-    places = {(connection.hostname, connection.port), *((each.hostname, each.port) for each in others)}
+    others = (url_to_parts(url if "://" in url else f"kraft://{url}") for url in connection.alt)
+    places = {(connection.hostname, connection.port), *((parts.hostname, parts.port) for parts in others)}
     hosts = ((host or "localhost", port or DEFAULT_PORT) for host, port in places)
     return ",".join(sorted({f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in hosts}))
 

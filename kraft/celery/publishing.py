@@ -134,7 +134,7 @@ class Publisher:
         has_topic = await self._topics.exists(self._options.queue_topic(queue))
         if not is_generated(queue):
             entries = await self._stored.entries(fresh=not has_topic)
-            if any(isinstance(each, Announcement) and each.queue == queue for each in entries):
+            if any(isinstance(entry, Announcement) and entry.queue == queue for entry in entries):
                 return Route([queue] if has_topic else [], reaches_private=True)
         elif is_reply and not has_topic:  # a topic for each late reply would flood the cluster
             problem = f"Queue {queue!r} is not known"
@@ -161,8 +161,10 @@ class Publisher:
         return route if is_wanted or is_optional else await self._route_unwanted(message, route)
 
     def _has_private_queue(self, message: Publication) -> bool:
-        bindings = (binding for each in self._mailboxes.by_name.values() for binding in each.bindings)
-        return any(each.exchange == message.exchange and each.matches(message.key) for each in bindings)
+        bindings = (binding for mailbox in self._mailboxes.by_name.values() for binding in mailbox.bindings)
+        return any(
+            binding.exchange == message.exchange and binding.matches(message.key) for binding in bindings
+        )
 
     async def _route_unwanted(self, message: Publication, route: Route) -> Route:
         """Route a message for which no queue is known. Processes of version 0.5.0 announce no queues."""
@@ -176,7 +178,7 @@ class Publisher:
             return Route([options.deadletter_queue], route.reaches_private)
         may_be_heard = route.reaches_private or (
             exchange not in message.declared.exchanges
-            and not any(each.exchange == exchange for each in await self._stored.entries())
+            and not any(entry.exchange == exchange for entry in await self._stored.entries())
             and await self._topics.exists(options.exchange_topic(exchange))
         )
         if message.is_mandatory or not may_be_heard:
@@ -198,14 +200,16 @@ def _match(message: Publication, stored: Sequence[Entry]) -> tuple[Route, bool]:
     """The route by these entries, and whether any known queue may want the message."""
     exchange = message.exchange
     declared = message.declared
-    entries = [each for each in (*declared.bindings, *stored) if each.exchange == exchange]
+    entries = [entry for entry in (*declared.bindings, *stored) if entry.exchange == exchange]
     queues = sorted(
-        {each.queue for each in entries if isinstance(each, Binding) and each.matches(message.key)}
+        {entry.queue for entry in entries if isinstance(entry, Binding) and entry.matches(message.key)}
     )
     kinds = (
-        {declared.exchanges[exchange]} if exchange in declared.exchanges else {each.kind for each in entries}
+        {declared.exchanges[exchange]}
+        if exchange in declared.exchanges
+        else {entry.kind for entry in entries}
     )
     # A task runs once, unless it is a broadcast. Each private queue would get a copy.
     reaches_private = message.schedule is None or "fanout" in kinds or (not kinds and is_broadcast(exchange))
-    has_listeners = reaches_private and any(isinstance(each, Announcement) for each in entries)
+    has_listeners = reaches_private and any(isinstance(entry, Announcement) for entry in entries)
     return Route(queues, reaches_private), bool(queues) or has_listeners

@@ -87,7 +87,7 @@ class Revocations:
                     try:
                         await self._withdraw(self._indexes, _task_id, set(map(str, _listed(ids))))
                     finally:
-                        if sum(len(each.waiting) for each in self._indexes.values()) > _MOST_REMEMBERED:
+                        if sum(len(index.waiting) for index in self._indexes.values()) > _MOST_REMEMBERED:
                             self._indexes.clear()
             case "revoke_by_stamped_headers", {"headers": headers}:
                 stamps = _stamps(headers)
@@ -102,7 +102,9 @@ class Revocations:
                 for e in await self._runtime.admin.topics()
                 if e.name.startswith(self._prefix)
             }
-            for name in [name for name, each in indexes.items() if found.get(name) != each.topic_id]:
+            for name in [
+                name for name, known_index in indexes.items() if found.get(name) != known_index.topic_id
+            ]:
                 del indexes[name]
             async with asyncio.timeout(timeout):
                 partitions = [TopicPartition(name, 0) for name in found]
@@ -117,8 +119,8 @@ class Revocations:
         if index.position < end:
             async with span_feed(self._runtime, name) as feed:
                 async for records in read_span(feed, TopicPartition(name, 0), index.position, end):
-                    for each in records:
-                        index.enter(each.raw_key or b"", each.raw_value, each.offset)
+                    for record in records:
+                        index.enter(record.raw_key or b"", record.raw_value, record.offset)
             index.position = end
 
     async def _replace(self, name: str, offsets: list[int]) -> None:
@@ -129,8 +131,8 @@ class Revocations:
         async with span_feed(self._runtime, name) as feed:
             for start, stop in _spans(offsets):
                 async for records in read_span(feed, TopicPartition(name, 0), start, stop):
-                    stored = [each for each in records if each.offset in meant]
-                    delayed = (found[1] for each in stored if (found := unwrapped(topic, each)))
+                    stored = [record for record in records if record.offset in meant]
+                    delayed = (found[1] for record in stored if (found := unwrapped(topic, record)))
                     await asyncio.gather(*map(topics.send, filter(None, map(_marked, delayed))))
                     await asyncio.gather(*(topics.send(tombstone(topic, e.raw_key or b"")) for e in stored))
 
@@ -154,11 +156,11 @@ def _stamps(headers: object) -> Mapping[str, Any]:
     """The argument of `revoke_by_stamped_headers`. The command line passes a list of "name=value"."""
     if isinstance(headers, Mapping):
         return headers
-    return {name: value for name, _, value in (str(each).partition("=") for each in _listed(headers))}
+    return {name: value for name, _, value in (str(header).partition("=") for header in _listed(headers))}
 
 
 def _has_stamp(value: bytes, stamps: Mapping[str, Any]) -> bool:
     own = (task_of(value) or {}).get("stamps")
     return isinstance(own, Mapping) and any(
-        each in _listed(own[name]) for name in stamps.keys() & own.keys() for each in _listed(stamps[name])
+        stamp in _listed(own[name]) for name in stamps.keys() & own.keys() for stamp in _listed(stamps[name])
     )

@@ -81,8 +81,8 @@ def _task_queues() -> list[Any]:
 
 
 def _fanouts_of(queue: Any) -> set[str]:
-    exchanges = [queue.exchange, *(each.exchange for each in queue.bindings)]
-    return {each.name for each in exchanges if each is not None and each.type == "fanout"}
+    exchanges = [queue.exchange, *(binding.exchange for binding in queue.bindings)]
+    return {exchange.name for exchange in exchanges if exchange is not None and exchange.type == "fanout"}
 
 
 def is_task_queue(name: str) -> bool:

@@ -47,7 +47,9 @@ class SizeLimits:
         """Apply `max_message_bytes` to all existing topics."""
         if self.of_tasks:
             with explained():
-                names = [each.name for each in await self._runtime.admin.topics() if self._wanted(each.name)]
+                names = [
+                    topic.name for topic in await self._runtime.admin.topics() if self._wanted(topic.name)
+                ]
             for start in range(0, len(names), _AT_ONCE):
                 await asyncio.gather(*map(self._raise, names[start : start + _AT_ONCE]))
 

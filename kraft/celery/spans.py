@@ -32,7 +32,9 @@ async def read_span(
     position = start
     deadline = clock() + _PATIENCE
     while position < stop:
-        if records := [each for each in await next_records(feed, _END_CHECK, _BATCH) if each.offset < stop]:
+        if records := [
+            record for record in await next_records(feed, _END_CHECK, _BATCH) if record.offset < stop
+        ]:
             yield records
         if (reached := feed.handout.positions().get(partition, position)) != position:
             position = reached

@@ -117,9 +117,9 @@ class Subscriptions:
     def remove(self, queue: str) -> Awaitable[object]:
         """Take no further task of a queue. Await the result, which ends the queue's relays."""
         self._queues.pop(own := self._options.queue_topic(queue), None)
-        ended = [self._relays.pop(each) for each in list(self._relays) if split_priority(each)[0] == own]
+        ended = [self._relays.pop(topic) for topic in list(self._relays) if split_priority(topic)[0] == own]
         self._announce()
-        return asyncio.gather(*(each.close() for each in ended))
+        return asyncio.gather(*(relays.close() for relays in ended))
 
     async def close(self) -> None:
         """Remove all queues, and end the set-ups that are under way."""

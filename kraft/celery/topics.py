@@ -50,7 +50,7 @@ class Topics:
         if not await self.exists(topic):
             new = Client(self._runtime).topic(topic)
             create = partial(new.create, partitions=1, replicas=self._options.replicas, exist_ok=True)
-            await create_with_fallbacks(topic, lambda each: create(config=each), config)
+            await create_with_fallbacks(topic, lambda tried_config: create(config=tried_config), config)
         return topic
 
     async def of_queue(self, queue: str) -> str:

@@ -126,7 +126,7 @@ class Admin:
             response = await self.cluster.metadata([name])
         except CONNECTION_FAILURES:
             return False
-        return any(each.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for each in response.topics)
+        return any(topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for topic in response.topics)
 
     async def delete_topic(self, name: str) -> None:
         """Delete a topic; raises KafkaError."""
@@ -153,12 +153,14 @@ class Admin:
         dynamic_topic_config = 1
         described = await self._describe_configs(name, None)
         return {
-            each.name: each.value or "" for each in described if each.config_source == dynamic_topic_config
+            config.name: config.value or ""
+            for config in described
+            if config.config_source == dynamic_topic_config
         }
 
     async def effective_configs(self, name: str, keys: Sequence[str]) -> dict[str, str]:
         """The values of a topic's `keys`, including defaults; raises KafkaError."""
-        return {each.name: each.value or "" for each in await self._describe_configs(name, list(keys))}
+        return {config.name: config.value or "" for config in await self._describe_configs(name, list(keys))}
 
     async def factor_to_follow(self, name: str) -> int:
         """The replication factor for a new topic that is to be as durable as this one; raises KafkaError.
@@ -191,7 +193,11 @@ class Admin:
         ]
         request = DescribeConfigsRequest(resources=resources)
         response = await self.cluster.call_any(ApiKey.DESCRIBE_CONFIGS, request)
-        return {each.resource_name: int(config.value) for each in response.results for config in each.configs}
+        return {
+            result.resource_name: int(config.value)
+            for result in response.results
+            for config in result.configs
+        }
 
     async def brokers(self) -> tuple[RegisteredBroker, ...]:
         """All registered brokers, including fenced ones (KIP-1073), sorted by id; raises KafkaError."""
@@ -207,14 +213,19 @@ class Admin:
         response = await self.cluster.call_any(ApiKey.DESCRIBE_CLUSTER, request)
         _check(response.error_code, response.error_message)
         self.cluster.cluster_id = response.cluster_id
-        machines = {each.broker_id: each.machine for each in response.shared_machines}
+        machines = {broker.broker_id: broker.machine for broker in response.shared_machines}
         brokers = tuple(
             RegisteredBroker(
-                each.broker_id, each.host, each.port, each.rack, each.is_fenced, machines.get(each.broker_id)
+                broker.broker_id,
+                broker.host,
+                broker.port,
+                broker.rack,
+                broker.is_fenced,
+                machines.get(broker.broker_id),
             )
-            for each in sorted(response.brokers, key=lambda each: each.broker_id)
+            for broker in sorted(response.brokers, key=lambda broker: broker.broker_id)
         )
-        return brokers, {each.node_id: each.version for each in response.node_versions}
+        return brokers, {node.node_id: node.version for node in response.node_versions}
 
     async def quorum(self) -> Quorum:
         """Describe the quorum; raises KafkaError if no active controller is found in time."""

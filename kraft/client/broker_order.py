@@ -59,7 +59,7 @@ class BrokerOrder:
     async def _check(self, in_use: _Address, node_id: int, address: _Address) -> None:
         with suppress(KafkaError, *CONNECTION_FAILURES):
             response = await self._call(node_id, ApiKey.METADATA, MetadataRequest(()))
-            listed = {(each.host, each.port) for each in response.brokers}
+            listed = {(broker.host, broker.port) for broker in response.brokers}
             if address in listed and in_use not in listed:
                 self.unreachable.discard(address)
                 self._preferred = node_id

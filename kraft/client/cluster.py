@@ -209,7 +209,9 @@ class ClusterClient:
                 await asyncio.sleep(0)
         finally:
             closed = self._pool.close_connections()
-        await asyncio.gather(*(each.renewal for each in closed if each.renewal), return_exceptions=True)
+        await asyncio.gather(
+            *(connection.renewal for connection in closed if connection.renewal), return_exceptions=True
+        )
 
     def _refuse_if_closed(self) -> None:
         if self._refusal is not None:
@@ -495,7 +497,9 @@ class ClusterClient:
         if self._names_other_cluster(response):  # as behind a proxy, which keeps its connections open
             self._forget_cluster()
         self.brokers = {b.node_id: Broker(b.node_id, b.host, b.port, b.rack) for b in response.brokers}
-        self.reachability.take_brokers({(each.host, each.port): each.node_id for each in response.brokers})
+        self.reachability.take_brokers(
+            {(broker.host, broker.port): broker.node_id for broker in response.brokers}
+        )
         self.controller_id = response.controller_id
         self.cluster_id = response.cluster_id
 
@@ -572,8 +576,15 @@ def _topic(topic: TopicMetadata) -> CachedTopic:
     return CachedTopic(topic.name or "", topic.internal, tuple(partitions), topic.topic_id)
 
 
-def _partition(each: PartitionMetadata) -> Partition:
-    return Partition(each.partition, each.leader, each.leader_epoch, each.replicas, each.isr, each.offline)
+def _partition(metadata: PartitionMetadata) -> Partition:
+    return Partition(
+        metadata.partition,
+        metadata.leader,
+        metadata.leader_epoch,
+        metadata.replicas,
+        metadata.isr,
+        metadata.offline,
+    )
 
 
 def describe_topics(response: MetadataResponse) -> list[CachedTopic]:

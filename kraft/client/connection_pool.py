@@ -46,15 +46,19 @@ class ConnectionPool:
     def count(self, address: tuple[str, int] | None = None) -> int:
         """The number of open connections, to one address or to all."""
         connections = list(self._connections.items())
-        return sum(each.is_open for key, each in connections if address in (None, key[:2]))
+        return sum(connection.is_open for key, connection in connections if address in (None, key[:2]))
 
     def descriptors(self) -> list[int]:
         """The file descriptors of the open connections."""
-        return [each.descriptor for each in self._connections.values() if each.descriptor >= 0]
+        return [
+            connection.descriptor for connection in self._connections.values() if connection.descriptor >= 0
+        ]
 
     def has_answered_since(self, since: float) -> bool:
         """Whether an open connection has had a response since that time of the event loop."""
-        return any(each.is_open and each.answered_at > since for each in self._connections.values())
+        return any(
+            connection.is_open and connection.answered_at > since for connection in self._connections.values()
+        )
 
     def reusable(self, key: _PoolKey, max_idle: float) -> Connection | None:
         """The open connection, or None. A connection that was idle beyond a positive `max_idle` is closed."""

@@ -177,9 +177,9 @@ class Connection(asyncio.BufferedProtocol):
             self._unmuting = None
         waiting = self._vacancies
         self._vacancies = []
-        for each in waiting:
-            if not each.done():
-                each.set_result(None)
+        for vacancy in waiting:
+            if not vacancy.done():
+                vacancy.set_result(None)
 
     @property
     def is_open(self) -> bool:
@@ -280,7 +280,7 @@ class Connection(asyncio.BufferedProtocol):
         A timeout closes the connection, unless the connection is throttled, or the request was queued behind
         a request that is still awaited.
         """
-        earlier = [each.future for each in self._in_flight.values()]
+        earlier = [in_flight_request.future for in_flight_request in self._in_flight.values()]
         try:
             return await in_time(self.send(key, request, newest), timeout)
         except TimeoutError:
@@ -377,12 +377,12 @@ class Connection(asyncio.BufferedProtocol):
         self._announce_vacancy()
         in_flight = self._in_flight
         self._in_flight = {}
-        for each in in_flight.values():
-            if not each.future.done():
+        for request in in_flight.values():
+            if not request.future.done():
                 error = DisconnectedError(failure_reason(exc) if exc else "the broker closed the connection")
                 error.__cause__ = exc
-                each.future.set_exception(error)
-                each.future.exception()  # avoids asyncio's warning if the caller has stopped waiting
+                request.future.set_exception(error)
+                request.future.exception()  # avoids asyncio's warning if the caller has stopped waiting
         for observer in self.on_lost:
             observer()
 

@@ -83,4 +83,4 @@ class Consumer:
     ) -> dict[TopicPartition, int]:
         """The first offset at or after `timestamp` (ms), or EARLIEST or LATEST; -1 where there is none."""
         found = await self._lookup.by_time(partitions, timestamp)
-        return {partition: each.offset for partition, each in found.items()}
+        return {partition: position.offset for partition, position in found.items()}

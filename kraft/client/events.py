@@ -74,9 +74,9 @@ class ClientEvents:
     def failing(self, now: float) -> list[str]:
         """The requests whose retries are under way, and have been logged as warnings."""
         return [
-            each.text
-            for (_, _, level), each in self._latest.items()
-            if level == logging.WARNING and now < each.seen_at + _CURRENT
+            retry.text
+            for (_, _, level), retry in self._latest.items()
+            if level == logging.WARNING and now < retry.seen_at + _CURRENT
         ]
 
 

@@ -314,10 +314,10 @@ class GroupConsumer:
                     raise
             else:
                 break
-        positions = {each: Found(0) for each in added if self._is_late(each)} | positions
+        positions = {partition: Found(0) for partition in added if self._is_late(partition)} | positions
         for name in self.cluster.topics.keys() & self.topics.names - self._first_counts.keys():
             listed_count = len(self.cluster.topics[name].partitions)  # the coordinator may know more
-            counts = (each.partition + 1 for each in assigned if each.topic == name)
+            counts = (partition.partition + 1 for partition in assigned if partition.topic == name)
             self._first_counts[name] = max(listed_count, *counts, 0)
         missing = [partition for partition in added if partition not in positions]
         starts = await self._lookup.starts(missing, self.options.reset)
@@ -361,8 +361,11 @@ class GroupConsumer:
         """
         positions = self.fetcher.exact_positions
         if offsets is not None:
-            epochs = {(each, found.offset): found for each, found in positions.items()}
-            positions = {each: epochs.get((each, offset), Found(offset)) for each, offset in offsets.items()}
+            epochs = {(partition, found.offset): found for partition, found in positions.items()}
+            positions = {
+                partition: epochs.get((partition, offset), Found(offset))
+                for partition, offset in offsets.items()
+            }
         loop = asyncio.get_running_loop()
         revocations = self._revocations
         backoff = Backoff(self.cluster.options.retry)
@@ -409,7 +412,9 @@ class GroupConsumer:
         def check(received: OffsetCommitResponse) -> ErrorCode:
             nonlocal response, give_up_at
             response = received
-            code = ErrorCode.of(next((each.error_code for each in received.results if each.error_code), 0))
+            code = ErrorCode.of(
+                next((result.error_code for result in received.results if result.error_code), 0)
+            )
             if code in _UNKNOWN_TOPIC:
                 give_up_at = min(give_up_at, clock() + _TOPIC_LAG)
                 if clock() > give_up_at:
@@ -423,7 +428,7 @@ class GroupConsumer:
                 ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout, newest=newest
             )
         except KafkaError as error:
-            if any(not each.error_code for each in response.results):
+            if any(not result.error_code for result in response.results):
                 raise OutcomeUnknownError(error.code, "only some offsets were committed") from error
             raise
 

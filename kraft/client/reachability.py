@@ -66,10 +66,10 @@ class Reachability:
         if ids and not before:
             self._log(logging.INFO, "connected to a cluster with brokers %s", _named(ids, ids))
         elif before != ids:
-            for address in (each for each in before if each not in ids):
+            for address in (address for address in before if address not in ids):
                 self._missed.append(before[address])
                 self._log(logging.WARNING, "the cluster no longer lists broker %s", _named([address], before))
-            for address in (each for each in ids if each not in before):
+            for address in (address for address in ids if address not in before):
                 self.lost.pop(address, None)
                 level = logging.WARNING if ids[address] in self._missed else logging.INFO
                 self._log(level, "the cluster now lists broker %s", _named([address], ids))

@@ -252,7 +252,8 @@ class TransactionalProducer:
             coordinator = Coordinator(self.cluster, CoordinatorType.GROUP, group.group_id)
             self._groups[group.group_id] = coordinator
         found = {
-            each: Found(offset) if isinstance(offset, int) else offset for each, offset in offsets.items()
+            partition: Found(offset) if isinstance(offset, int) else offset
+            for partition, offset in offsets.items()
         }
         request = requests.offsets_request(self.transactional_id, self._producer, group, found, metadata)
         await self._step(

@@ -79,7 +79,9 @@ class LossCheck:
             await self._await_group(topic)
             suspects &= await in_database(self._oldest)
             # Only now, and so rarely, because this reads the whole delay topic.
-            if delayed := {str(each.id).encode(): each for each in suspects if each.run_after is not None}:
+            if delayed := {
+                str(suspect.id).encode(): suspect for suspect in suspects if suspect.run_after is not None
+            }:
                 suspects -= {delayed[key] for key in await self._waiting(topic, delayed)}
                 await self._await_group(topic)
             if not suspects:
@@ -90,14 +92,14 @@ class LossCheck:
     def _oldest(self) -> set[_Suspect]:
         rows = due_tasks(self._options.alias).filter(queue_name=self._queue, priority=self._priority)
         return {
-            _Suspect(*each) for each in rows.order_by("enqueued_at").values_list(*_Suspect._fields)[:_BATCH]
+            _Suspect(*row) for row in rows.order_by("enqueued_at").values_list(*_Suspect._fields)[:_BATCH]
         }
 
     def _fail(self, suspects: Collection[_Suspect]) -> None:
         alias = self._options.alias
-        for each in suspects:
+        for suspect in suspects:
             unchanged = due_tasks(alias).filter(
-                pk=each.id, attempts=each.attempts, ticket=each.ticket, sent_to=each.sent_to
+                pk=suspect.id, attempts=suspect.attempts, ticket=suspect.ticket, sent_to=suspect.sent_to
             )
             # The flag comes first, so that a living attempt does not store the end of its session.
             if not unchanged.update(is_lost=True) or (row := unchanged.first()) is None:
@@ -119,7 +121,7 @@ class LossCheck:
         lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=committed_only)
         async with asyncio.timeout(cluster.options.request_timeout):
             found = await lookup.by_time([TopicPartition(topic, index) for index in range(count)], which)
-        return {each.partition: place.offset for each, place in found.items()}
+        return {partition.partition: place.offset for partition, place in found.items()}
 
     async def _await_group(self, topic: str) -> None:
         """Wait until the group has finished the topic's present records, also the uncommitted records."""
@@ -147,12 +149,12 @@ class LossCheck:
                 lambda response: ErrorCode.of(response.groups[0].error_code),
                 cluster.options.request_timeout,
             )
-        for each in (each for found in response.groups[0].topics for each in found.partitions):
-            if not each.error_code and each.start_offset >= 0:
+        for partition in (partition for found in response.groups[0].topics for partition in found.partitions):
+            if not partition.error_code and partition.start_offset >= 0:
                 # Apache Kafka's start offset stays behind the latest acknowledgement, but its lag does not.
-                index = each.partition_index
+                index = partition.partition_index
                 partitions[index] = max(
-                    partitions[index], each.start_offset, 0 if each.lag else readable[index]
+                    partitions[index], partition.start_offset, 0 if partition.lag else readable[index]
                 )
         return partitions
 
@@ -167,7 +169,7 @@ class LossCheck:
             self._runtime, partition.topic, isolation_level="read_committed", auto_offset_reset="earliest"
         ) as feed:
             while feed.handout.positions().get(partition, 0) < end:
-                for each in await next_records(feed, _END_CHECK, 1000):
-                    if each.raw_key is not None and each.raw_key in keys:
-                        (waiting.discard if each.raw_value is None else waiting.add)(each.raw_key)
+                for record in await next_records(feed, _END_CHECK, 1000):
+                    if record.raw_key is not None and record.raw_key in keys:
+                        (waiting.discard if record.raw_value is None else waiting.add)(record.raw_key)
         return waiting

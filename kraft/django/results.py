@@ -54,7 +54,7 @@ def result_of(row: StoredTask) -> Any:
         args=row.args,
         kwargs=row.kwargs,
         backend=row.backend,
-        errors=[TaskError(**each) for each in row.errors],
+        errors=[TaskError(**error) for error in row.errors],
         worker_ids=list(row.worker_ids),
     )
     object.__setattr__(result, "_return_value", row.return_value)  # as Django's own backends do

@@ -220,14 +220,14 @@ def _mark(connection: Any, attempts: set[Attempt]) -> None:
         _SESSIONS[connection.connection] = session
         if not session.is_markable:
             _note_unmarkable(connection.alias)
-    for each in session.locks.keys() - attempts:
-        if locks.release(connection, session.locks[each]):  # the driver may have reconnected
-            each.marked.discard(session)
-        del session.locks[each]
+    for attempt in session.locks.keys() - attempts:
+        if locks.release(connection, session.locks[attempt]):  # the driver may have reconnected
+            attempt.marked.discard(session)
+        del session.locks[attempt]
     if session.is_markable:
-        for each in attempts - session.locks.keys():
-            each.marked.add(session)
-            session.locks[each] = locks.take(connection, _key(each.task_id, each.number, connection))
+        for attempt in attempts - session.locks.keys():
+            attempt.marked.add(session)
+            session.locks[attempt] = locks.take(connection, _key(attempt.task_id, attempt.number, connection))
 
 
 @cache  # once for each database
@@ -260,11 +260,11 @@ def marking_sessions(attempt: Attempt) -> Iterator[None]:
 def abandon_attempts() -> None:
     """End the sessions of the attempts that a stopping worker leaves on its threads."""
     attempts = _RUNNING.copy()
-    for each in attempts:
-        each.is_abandoned = True
-    for each in attempts:
-        if warning := end_sessions(each.task_id, each.number):
-            _log.warning("the worker leaves task %s unfinished.%s", each.task_id, warning)
+    for attempt in attempts:
+        attempt.is_abandoned = True
+    for attempt in attempts:
+        if warning := end_sessions(attempt.task_id, attempt.number):
+            _log.warning("the worker leaves task %s unfinished.%s", attempt.task_id, warning)
 
 
 def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ()) -> str:
@@ -272,7 +272,7 @@ def end_sessions(task_id: object, attempts: int, worker_ids: Sequence[str] = ())
 
     Returns a warning, after a space, if a session may remain. Otherwise the result is empty.
     """
-    are_marked = all(each.endswith(MARKING_WORKER) for each in worker_ids)
+    are_marked = all(worker_id.endswith(MARKING_WORKER) for worker_id in worker_ids)
 
     def end(connection: Any) -> bool:
         keys = [_key(task_id, number, connection) for number in range(1, attempts + 1)]

@@ -151,7 +151,7 @@ def _import_problem(task_path: str) -> str | None:
 def _coroutine_stacks() -> str:
     """Describe the coroutines that the task's event loop has suspended. They are on no thread's stack."""
     lines = []
-    for task in (each for each in gc.get_objects() if type(each) is asyncio.Task):
+    for task in (task for task in gc.get_objects() if type(task) is asyncio.Task):
         frames = []
         awaited: object = task.get_coro()
         while (frame := getattr(awaited, "cr_frame", None)) is not None:

@@ -79,8 +79,8 @@ def to_iceberg(kind: pa.DataType) -> Any:
     """A type in the JSON of Iceberg's specification."""
     if pa.types.is_struct(kind):
         fields = [
-            {"id": field_id(it), "name": it.name, "required": False, "type": to_iceberg(it.type)}
-            for it in kind
+            {"id": field_id(field), "name": field.name, "required": False, "type": to_iceberg(field.type)}
+            for field in kind
         ]
         return {"type": "struct", "fields": fields}
     if pa.types.is_map(kind):
@@ -98,7 +98,9 @@ def from_iceberg(kind: Any) -> pa.DataType:
     if isinstance(kind, str):
         return _TYPES.get(kind) or pa.decimal128(*map(int, kind.removeprefix("decimal(")[:-1].split(",")))
     if kind["type"] == "struct":
-        return pa.struct([with_id(it["name"], from_iceberg(it["type"]), it["id"]) for it in kind["fields"]])
+        return pa.struct(
+            [with_id(field["name"], from_iceberg(field["type"]), field["id"]) for field in kind["fields"]]
+        )
     if kind["type"] == "list":
         return pa.list_(with_id("element", from_iceberg(kind["element"]), kind["element-id"]))
     key = with_id("key", from_iceberg(kind["key"]), kind["key-id"], nullable=False)

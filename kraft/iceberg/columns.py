@@ -106,7 +106,7 @@ class Columns:
         self.last_id = last_id
         self.has_records = False
         """Whether any record lies before those that are being placed."""
-        self.schema = schema or pa.schema([self._own_column(*each) for each in OWN_COLUMNS.items()])
+        self.schema = schema or pa.schema([self._own_column(*column) for column in OWN_COLUMNS.items()])
         self.origins = msgspec.json.decode((properties or {}).get(_ORIGINS, "{}"), type=dict[int, Origin])
         for path, columns in _structs((), pa.struct(self.of_values())):
             for position, column in enumerate(columns):

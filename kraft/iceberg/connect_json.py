@@ -115,7 +115,7 @@ def _decimals(shape: Shape, values: pa.Array) -> pa.Array:
         return pa.array([shape.item(data) for data in _bytes(values).to_pylist()], shape.stored)
     # With decimal.format=NUMERIC, the parser has made doubles, which keep 15 digits for certain.
     if pa.types.is_floating(values.type) and any(
-        float(f"{it:.15g}") != it for it in values.drop_null().to_pylist()
+        float(f"{number:.15g}") != number for number in values.drop_null().to_pylist()
     ):
         raise ValueError("a decimal has lost digits")
     return values.cast(pa.string()).cast(shape.stored)

@@ -102,7 +102,7 @@ class DataFiles:
         number = field_id(column)
         if number not in file.lower_bounds:
             return None
-        least, most = (it[number] for it in (file.lower_bounds, file.upper_bounds))
+        least, most = (bounds[number] for bounds in (file.lower_bounds, file.upper_bounds))
         return int.from_bytes(least, "little", signed=True), int.from_bytes(most, "little", signed=True)
 
     def remove_rows(self, path: str, columns: list[str], is_removed: Callable[[Any], pa.Array]) -> None:

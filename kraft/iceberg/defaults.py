@@ -68,7 +68,9 @@ async def _latest_records(
         if error.status == HTTPStatus.FORBIDDEN:  # READ on a topic does not cover a record's own subject
             return []
         raise
-    shapes = (each.shape for each in decoders if isinstance(each, SchemaDecoder))
+    shapes = (
+        schema_decoder.shape for schema_decoder in decoders if isinstance(schema_decoder, SchemaDecoder)
+    )
     return [shape.finish(pa.array([], shape.stored)).type for shape in shapes]
 
 

@@ -80,7 +80,7 @@ def spelled_names(node: Any) -> Iterator[str]:
         for key in ("column_names", "using_columns", "exclude_list"):
             yield from node.get(key) or ()
         if "class" in node and _EXTRACTING.fullmatch(_operation(node)):
-            yield from (each["text"] for each in node["children"][1:] if "text" in each)
+            yield from (child["text"] for child in node["children"][1:] if "text" in child)
         node = list(node.values())
     if isinstance(node, list):
         for part in node:
@@ -167,7 +167,9 @@ class FieldUsage:
             case "SHOW_REF" if node["query"] and node["show_type"] == "SUMMARY":
                 self._note(Use.READ | Use.ORDERED, _joined(self._query(node["query"], scope)))
         table = (node.get("alias") or node.get("table_name", "")).casefold()
-        return [each._replace(table=table) for each in _renamed(columns, node.get("column_name_alias", ()))]
+        return [
+            column._replace(table=table) for column in _renamed(columns, node.get("column_name_alias", ()))
+        ]
 
     def _selected(self, node: SyntaxNode, scope: _Scope) -> list[_Column]:
         if node["class"] == "STAR":
@@ -182,8 +184,14 @@ class FieldUsage:
         if chooser.get("class") == "STAR":
             return self._expanded(chooser, scope)
         excluded = set(map(str.casefold, star["exclude_list"]))
-        replaced = {it["key"].casefold(): self._evaluate(it["value"], scope) for it in star["replace_list"]}
-        renamed = {it["key"]["column"].casefold(): it["value"].casefold() for it in star["rename_list"]}
+        replaced = {
+            replacement["key"].casefold(): self._evaluate(replacement["value"], scope)
+            for replacement in star["replace_list"]
+        }
+        renamed = {
+            renaming["key"]["column"].casefold(): renaming["value"].casefold()
+            for renaming in star["rename_list"]
+        }
         return [
             _Column(renamed.get(name, name), replaced.get(name, fields))
             for name, fields, owner in scope.levels[0]
@@ -207,8 +215,8 @@ class FieldUsage:
             case "STAR":
                 return self._note(Use.READ, _joined(self._expanded(node, scope)))
             case "CASE":
-                self._evaluate_all([each["when_expr"] for each in node["case_checks"]], scope)
-                branches = [*(each["then_expr"] for each in node["case_checks"]), node["else_expr"]]
+                self._evaluate_all([check["when_expr"] for check in node["case_checks"]], scope)
+                branches = [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
                 return _altered(self._evaluate_all(branches, scope))
             case "SUBQUERY":
                 fields = _joined(self._query(node["subquery"]["node"], scope))
@@ -233,7 +241,7 @@ class FieldUsage:
         further = self._evaluate_all(others, scope)
         operands = operands or further
         if operands and _EXTRACTING.fullmatch(operation):
-            names = [each["text"] for each in node["children"][1:] if "text" in each]
+            names = [child["text"] for child in node["children"][1:] if "text" in child]
             return self._note(Use.READ, _within(operands[0], names))
         return self._apply(operation, operands)
 
@@ -276,15 +284,19 @@ def _resolved(names: Sequence[str], scope: _Scope) -> _Fields:
     parts = [name.casefold() for name in names]
     for columns in scope.levels:
         for at in reversed(range(len(parts))):
-            found = [it for it in columns if it.name == parts[at] and (not at or it.table == parts[at - 1])]
+            found = [
+                column
+                for column in columns
+                if column.name == parts[at] and (not at or column.table == parts[at - 1])
+            ]
             if found:
                 return _within(_joined(found), parts[at + 1 :])
-    return _joined(it for columns in scope.levels for it in columns if [it.table] == parts)
+    return _joined(column for columns in scope.levels for column in columns if [column.table] == parts)
 
 
 def _is_chosen(name: str, chooser: SyntaxNode) -> bool:
     """Whether COLUMNS has a column. A lambda, or a pattern that only DuckDB knows, may choose any."""
-    if listed := [each["text"].casefold() for each in chooser.get("children", ()) if "text" in each]:
+    if listed := [child["text"].casefold() for child in chooser.get("children", ()) if "text" in child]:
         return name in listed or _operation(chooser) != "list_value"
     try:
         return bool(re.search(chooser.get("text", ""), name, re.IGNORECASE))

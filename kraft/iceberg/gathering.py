@@ -148,7 +148,9 @@ class TopicRows:
         """After `read`, take the defaults from the registry if some row may need one. Returns warnings."""
         columns = self.draft.columns
         # A database gives its older rows the default of that time, which `Source` reports.
-        if self.settings.opens_envelopes or not any(it.may_need_default for it in columns.origins.values()):
+        if self.settings.opens_envelopes or not any(
+            origin.may_need_default for origin in columns.origins.values()
+        ):
             return []
         try:
             unconfirmed = await take_latest_defaults(columns, self.topic, registry)

@@ -65,16 +65,26 @@ class TopicReader:
             if topic is None or topic.topic_id != self._topic_id:
                 raise TableError(f"the topic {self._topic} was deleted")
             numbers = range(len(topic.partitions))
-            self.offline = [it for it in numbers if self._cluster.known_leader(self._topic, it) is None]
-            return await self._offsets([it for it in numbers if it not in self.offline], LATEST)
+            self.offline = [
+                partition
+                for partition in numbers
+                if self._cluster.known_leader(self._topic, partition) is None
+            ]
+            return await self._offsets(
+                [partition for partition in numbers if partition not in self.offline], LATEST
+            )
 
     async def _offsets(self, partitions: Sequence[int], time: int) -> dict[int, int]:
-        found = await self._lookup.by_time([TopicPartition(self._topic, it) for it in partitions], time)
+        found = await self._lookup.by_time(
+            [TopicPartition(self._topic, partition) for partition in partitions], time
+        )
         return {key.partition: result.offset for key, result in found.items()}
 
     async def purges(self, partitions: Sequence[int]) -> dict[int, int]:
         """The offsets below which compaction may have removed tombstones."""
-        leaders = filter(None, (self._cluster.known_leader(self._topic, it) for it in partitions))
+        leaders = filter(
+            None, (self._cluster.known_leader(self._topic, partition) for partition in partitions)
+        )
         found: dict[int, int] = {}
         for broker_id in {leader.node_id for leader in leaders}:
             found |= await ask(self._cluster, DESCRIBE_PURGES, self._topic, broker_id)
@@ -98,13 +108,15 @@ class TopicReader:
         progress = draft.progress
         begins_upserts = settings.has_upserts and not progress.has_upserts
         absent = [
-            it for it, position in progress.positions.items() if position.offset and it not in partitions
+            number
+            for number, position in progress.positions.items()
+            if position.offset and number not in partitions
         ]
         if absent and (begins_upserts or settings.opens_envelopes):  # both need all partitions in one round
             raise TableError(f"{self._topic}-{absent[0]} has no leader")
-        epochs = {TopicPartition(self._topic, it): progress.of(it).epoch for it in partitions}
+        epochs = {TopicPartition(self._topic, number): progress.of(number).epoch for number in partitions}
         async with asyncio.timeout(PATIENCE):
-            ends = await self._lookup.epoch_ends({key: it for key, it in epochs.items() if it >= 0})
+            ends = await self._lookup.epoch_ends({key: epoch for key, epoch in epochs.items() if epoch >= 0})
             purges = await self.purges(partitions) if settings.has_upserts else {}
             starts = await self._offsets(partitions, EARLIEST)
 
@@ -152,7 +164,9 @@ class TopicReader:
 
     async def read(self, draft: Draft, settings: TableSettings, ends: Mapping[int, int], limit: int) -> bool:
         """Read up to the ends, or until `draft.is_full(limit)`. Returns whether the ends are reached."""
-        unread = {it: end for it, end in ends.items() if draft.progress.of(it).offset < end}
+        unread = {
+            partition: end for partition, end in ends.items() if draft.progress.of(partition).offset < end
+        }
         size = max(64 << 10, min(1 << 20, _FETCH_BYTES // max(1, len(unread))))
         options = FetchOptions(
             partition_max_bytes=size,
@@ -164,7 +178,10 @@ class TopicReader:
         bell = Bell()
         now = asyncio.get_running_loop().time
         fetcher = Fetcher(self._cluster, options, bell, quiet=True)
-        positions = {TopicPartition(self._topic, it): Found(*draft.progress.of(it)[:2]) for it in unread}
+        positions = {
+            TopicPartition(self._topic, partition): Found(*draft.progress.of(partition)[:2])
+            for partition in unread
+        }
         fetcher.add(positions, {self._topic: self._topic_id})
         self.decoder.begin_round()
         try:

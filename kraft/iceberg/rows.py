@@ -82,7 +82,7 @@ class Chunk:
         named = [dict(pairs).get(VALUE_ID_HEADER) for pairs in headers]
         if any(named):
             prefixes = pa.array(
-                [it if it and _schema_key(it) is not None else None for it in named], "binary"
+                [header if header and _schema_key(header) is not None else None for header in named], "binary"
             )
             is_named = pc.and_(prefixes.is_valid(), self.stored.is_valid())
             self.prefixes = pc.if_else(is_named, prefixes, self.prefixes)

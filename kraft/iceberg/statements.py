@@ -67,7 +67,7 @@ def _in_one_form(node: SyntaxNode) -> SyntaxNode:
         text = node["literal"].get("text") if "literal" in node else node["value"].get("value")
         return {"class": "CONSTANT", "type": node["type"], "alias": node["alias"], "text": str(text)}
     if "class" in node and (arguments := node.pop("arguments", None)):
-        node["children"] = [each["expression"] for each in arguments]
+        node["children"] = [argument["expression"] for argument in arguments]
     return node
 
 

@@ -114,7 +114,7 @@ class Table(NamedTuple):
         schema = pa.schema(list(from_iceberg(self.metadata["schemas"][-1])))
         columns = Columns(schema, self.metadata["last-column-id"], self.metadata["properties"])
         columns.has_records = any(
-            int(each["summary"].get("total-records", 0)) for each in self.snapshots[-1:]
+            int(snapshot["summary"].get("total-records", 0)) for snapshot in self.snapshots[-1:]
         )
         if self.snapshots and _TIMES_CHECKED not in self.snapshots[-1]["summary"]:
             for origin in columns.origins.values():
@@ -231,7 +231,10 @@ def write_version(
         "current-snapshot-id": current,
         "refs": {"main": {"snapshot-id": current, "type": "branch"}},
         "snapshots": snapshots,
-        "snapshot-log": [{key: it[key] for key in ("snapshot-id", "timestamp-ms")} for it in snapshots],
+        "snapshot-log": [
+            {key: kept_snapshot[key] for key in ("snapshot-id", "timestamp-ms")}
+            for kept_snapshot in snapshots
+        ],
         "metadata-log": _metadata_log(base, snapshots[0]["sequence-number"]),
     }
     name = store_new(files, version, METADATA_SUFFIX, msgspec.json.encode(metadata))

@@ -297,7 +297,7 @@ class View:
                 f"{quoted(name)} := {sql if value is filled else 'NULL'}" for name, sql in fields.items()
             )
             sql = f"struct_pack({', '.join(parts)})"
-            if value is not filled and any(self._columns.origin(each).has_default for each in filled.kind):
+            if value is not filled and any(self._columns.origin(field).has_default for field in filled.kind):
                 warn = self._warning_call(_LACKS_DEFAULT.format(f"a field of {value.field}"))
                 sql = f"CASE WHEN {warn} THEN {sql} END"
             return value.unless_null(sql)

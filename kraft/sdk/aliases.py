@@ -38,7 +38,7 @@ class StoredNames:
                 fields[written] = name, asked_name(model, name) or written
 
     def __bool__(self) -> bool:
-        return any(key != stored for each in self._fields.values() for key, (_, stored) in each.items())
+        return any(key != stored for keys in self._fields.values() for key, (_, stored) in keys.items())
 
     def renamed(self, value: Any, plain: Any) -> Any:
         """Copy `plain`, which is pydantic's dump of `value`, with the stored keys."""
@@ -51,7 +51,7 @@ class StoredNames:
         if isinstance(value, Mapping):
             parts = map(self.renamed, value.values(), plain.values(), strict=False)
             return dict(zip(plain, parts, strict=True)) if len(value) == len(plain) else plain
-        fields = next((self._fields[each] for each in type(value).__mro__ if each in self._fields), {})
+        fields = next((self._fields[cls] for cls in type(value).__mro__ if cls in self._fields), {})
         result = {}
         for key, part in plain.items():
             name, stored = fields.get(key, (key, key))
@@ -73,10 +73,10 @@ class ReadableNames:
         """Copy `plain`, which is a stored value of the type `kind`, with the keys that its models read."""
         if not isinstance(plain, dict | list):
             return plain
-        member = max(union_members(kind), key=lambda each: self._fit(each, plain))
+        member = max(union_members(kind), key=lambda candidate: self._fit(candidate, plain))
         if getattr(member, "__pydantic_root_model__", False):
             return self.translated(member.model_fields["root"].annotation, plain)
-        arguments = [each for each in get_args(member) if each is not Ellipsis]
+        arguments = [argument for argument in get_args(member) if argument is not Ellipsis]
         if isinstance(plain, list):
             kinds = arguments if len(arguments) == len(plain) else (arguments or [Any])[:1] * len(plain)
             return list(map(self.translated, kinds, plain, strict=False))
@@ -98,7 +98,8 @@ class ReadableNames:
         """Ranks the members of a union: by their shape, their literal fields, and their known keys."""
         if getattr(member, "__pydantic_root_model__", False):
             return max(
-                self._fit(each, plain) for each in union_members(member.model_fields["root"].annotation)
+                self._fit(root_type, plain)
+                for root_type in union_members(member.model_fields["root"].annotation)
             )
         origin = get_origin(member)
         types = self._field_types(member)
@@ -134,5 +135,5 @@ def models_in(schema: object) -> Iterator[Any]:
             yield schema["cls"]
         yield from models_in(list(schema.values()))
     elif isinstance(schema, list | tuple):
-        for each in schema:
-            yield from models_in(each)
+        for part in schema:
+            yield from models_in(part)

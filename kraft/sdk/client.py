@@ -152,8 +152,8 @@ class AsyncClient:
         from kraft.sdk.queues.queue import Queue
 
         listed = topics if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]
-        typed = [each if isinstance(each, AsyncTopic) else self.topic(each) for each in listed]
-        if foreign := [each for each in typed if each.runtime is not self.runtime]:
+        typed = [topic if isinstance(topic, AsyncTopic) else self.topic(topic) for topic in listed]
+        if foreign := [topic for topic in typed if topic.runtime is not self.runtime]:
             raise UsageError(
                 f"{foreign[0]!r} is not a topic of this client. Pass the result of k.topic(name)."
             )

@@ -43,7 +43,7 @@ class ComputedFields:
         try:
             value = validate(stored)
         except ValidationError as error:
-            unknown = [each["loc"] for each in error.errors() if each["type"] in _UNKNOWN_KEY]
+            unknown = [mistake["loc"] for mistake in error.errors() if mistake["type"] in _UNKNOWN_KEY]
             if not (refused := [location for location in unknown if location[-1] in self._keys]):
                 raise
             plain = from_json(stored) if isinstance(stored, bytes) else deepcopy(stored)
@@ -80,5 +80,5 @@ def _computed_keys(schema: object) -> Iterator[str]:
             yield from filter(None, (schema["property_name"], schema.get("alias")))
         yield from _computed_keys(list(schema.values()))
     elif isinstance(schema, list | tuple):
-        for each in schema:
-            yield from _computed_keys(each)
+        for part in schema:
+            yield from _computed_keys(part)

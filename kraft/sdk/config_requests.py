@@ -81,7 +81,7 @@ async def await_configs(
             async with asyncio.timeout(SILENT_BROKER):
                 while True:
                     (result,) = (await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results
-                    if {each.name: each.value or "" for each in result.configs} == values:
+                    if {config.name: config.value or "" for config in result.configs} == values:
                         return
                     await backoff.pause()
 
@@ -91,4 +91,4 @@ async def await_configs(
 def leaders_of(cluster: ClusterClient, topic: str) -> set[int]:
     """The known leaders of a topic's partitions."""
     known = cluster.topics.get(topic)
-    return cluster.brokers.keys() & {each.leader for each in (known.partitions if known else ())}
+    return cluster.brokers.keys() & {partition.leader for partition in (known.partitions if known else ())}

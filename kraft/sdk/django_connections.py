@@ -50,11 +50,11 @@ def _open_connections() -> list[Any]:
     selection = {"initialized_only": True} if sys.modules["django"].VERSION >= (4, 1) else {}
     known = sys.modules["django.db"].connections.all(**selection)
     return [
-        each
-        for each in known
-        if each.connection is not None
-        and (each.autocommit or each.errors_occurred)
-        and not each.in_atomic_block
+        connection
+        for connection in known
+        if connection.connection is not None
+        and (connection.autocommit or connection.errors_occurred)
+        and not connection.in_atomic_block
     ]
 
 

@@ -116,11 +116,11 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
     if runtime.is_closing:
         problems.append("the client is closing")
     vitals = runtime.part(Vitals)
-    readers = [_reader(each) for each in vitals.feeds]
+    readers = [_reader(feed) for feed in vitals.feeds]
     readers += [describe() for describe in vitals.queues.values()]
     problems += [problem for _, problem in readers if problem]
     problems += vitals.problems.values()
-    missing = sorted({topic for each in vitals.feeds for topic in each.consumer.topics.missing})
+    missing = sorted({topic for feed in vitals.feeds for topic in feed.consumer.topics.missing})
     waits = [f"a reader waits for topic {topic}, which does not exist" for topic in missing]
     waits += vitals.warnings.values()
     return Health(
@@ -135,11 +135,11 @@ async def check_health(runtime: ClientRuntime, timeout: Duration) -> Health:
 
 def _brokers(cluster: ClusterClient) -> tuple[BrokerHealth, ...]:
     brokers = []
-    for _, each in sorted(cluster.brokers.items()):
-        loss = cluster.reachability.lost.get((each.host, each.port))
+    for _, broker in sorted(cluster.brokers.items()):
+        loss = cluster.reachability.lost.get((broker.host, broker.port))
         error = None if loss is None else failure_reason(loss.failure)
-        address = f"{each.host}:{each.port}"
-        brokers.append(BrokerHealth(each.node_id, address, cluster.open_connections(each), error))
+        address = f"{broker.host}:{broker.port}"
+        brokers.append(BrokerHealth(broker.node_id, address, cluster.open_connections(broker), error))
     return tuple(brokers)
 
 

@@ -34,10 +34,10 @@ def json_functions(kind: Any, *, stores_computed: bool = True) -> JsonFunctions:
     if kind is Any:
         return _msgspec_functions(kind)
     if classes := tagged_classes(kind):
-        return union_functions({each: json_functions(each) for each in classes})
+        return union_functions({cls: json_functions(cls) for cls in classes})
     if uses_pydantic(kind):
         encode, decode = _pydantic_functions(kind, stores_computed=stores_computed)
-    elif unknown := [each for each in _custom_types(kind) if each is not object]:
+    elif unknown := [cls for cls in _custom_types(kind) if cls is not object]:
         raise TypeError(f"{unknown[0]!r} has no JSON form")
     else:
         encode, decode = _msgspec_functions(kind)
@@ -69,7 +69,11 @@ def uses_pydantic(kind: object) -> bool:
     # msgspec cannot describe a union of models, so its description comes last.
     if _names_model(kind):
         return True
-    return any(_names_model(each) for part in event_classes(kind) or [kind] for each in _custom_types(part))
+    return any(
+        _names_model(custom_type)
+        for part in event_classes(kind) or [kind]
+        for custom_type in _custom_types(part)
+    )
 
 
 def _names_model(kind: object) -> bool:
@@ -84,9 +88,13 @@ def pydantic_mistake(error: pydantic.ValidationError) -> ValueError:
 
 
 def _custom_types(kind: object) -> list[type]:
-    found = [each.cls for each in _described_types(kind) if isinstance(each, msgspec.inspect.CustomType)]
+    found = [
+        described.cls
+        for described in _described_types(kind)
+        if isinstance(described, msgspec.inspect.CustomType)
+    ]
     # While freezegun has replaced these two classes, msgspec's description takes the real ones for custom.
-    return [each for each in found if (each.__module__, each.__name__) not in _FREEZABLE]
+    return [cls for cls in found if (cls.__module__, cls.__name__) not in _FREEZABLE]
 
 
 def _described_types(kind: Any) -> list[object]:
@@ -108,7 +116,7 @@ def _pydantic_functions(kind: Any, *, stores_computed: bool) -> JsonFunctions:
     adapter = TypeAdapter(kind)
     # A model cannot read an alias that is declared for serialization alone.
     fields = getattr(kind, "model_fields", {}).values()
-    by_alias = not any(each.serialization_alias and not each.validation_alias for each in fields)
+    by_alias = not any(field.serialization_alias and not field.validation_alias for field in fields)
     names = StoredNames(adapter.core_schema, by_alias=by_alias) or None
     readable = ReadableNames(adapter.core_schema) or None
     tables = TableModels(adapter.core_schema)

@@ -10,7 +10,7 @@ _MARKS = ("__struct_fields__", "__dataclass_fields__", "__pydantic_fields__", "_
 
 def has_fields(kind: object) -> bool:
     """Whether a type is a dataclass, a struct, a pydantic model or an attrs class."""
-    return isinstance(kind, type) and any(hasattr(kind, each) for each in _MARKS)
+    return isinstance(kind, type) and any(hasattr(kind, mark) for mark in _MARKS)
 
 
 def resolved(kind: Any) -> Any:
@@ -26,7 +26,7 @@ def union_members(kind: object) -> tuple[Any, ...]:
     if get_origin(kind) is Annotated:
         return union_members(get_args(kind)[0])
     if get_origin(kind) in (Union, UnionType):
-        return tuple(member for each in get_args(kind) for member in union_members(each))
+        return tuple(member for argument in get_args(kind) for member in union_members(argument))
     return (kind,)
 
 
@@ -41,12 +41,10 @@ def event_class_of(value: object, classes: tuple[type, ...]) -> type:
     for base in type(value).__mro__:
         if base in classes:
             return base
-    for each in classes:
-        if each.__qualname__ == type(value).__qualname__:
-            raise redefined(each)
-    raise TypeError(
-        f"Expected `{' | '.join(each.__name__ for each in classes)}`, got `{type(value).__name__}`"
-    )
+    for cls in classes:
+        if cls.__qualname__ == type(value).__qualname__:
+            raise redefined(cls)
+    raise TypeError(f"Expected `{' | '.join(cls.__name__ for cls in classes)}`, got `{type(value).__name__}`")
 
 
 def redefined(expected: type) -> TypeError:
@@ -102,7 +100,7 @@ def read_names(model: Any, name: str) -> list[str]:
     config = model.model_config
     if alias is None or config.get("validate_by_alias") is False:
         return [name]
-    aliases = [each for each in getattr(alias, "choices", [alias]) if isinstance(each, str)]
+    aliases = [choice for choice in getattr(alias, "choices", [alias]) if isinstance(choice, str)]
     return [*aliases, name] if config.get("populate_by_name") or config.get("validate_by_name") else aliases
 
 

@@ -86,7 +86,7 @@ class RoundTrip(NamedTuple):
         if isinstance(arrived, AbstractSet):
             for part in sent:
                 is_found = getattr(part, "__hash__", None) is not None and part in arrived
-                if not is_found and not any(self._fits(part, each) for each in arrived):
+                if not is_found and not any(self._fits(part, arrived_part) for arrived_part in arrived):
                     raise _altered(part, f"{path}[...]")
         elif len(sent) != len(arrived):
             raise _altered(sent, path)
@@ -135,7 +135,7 @@ def _is_record(value: object) -> bool:
 
 
 def _field_names(kind: Any) -> list[str]:
-    names = [each.name for each in getattr(kind, "__attrs_attrs__", ())]
+    names = [attribute.name for attribute in getattr(kind, "__attrs_attrs__", ())]
     for mark in ("__struct_fields__", "__dataclass_fields__", "__pydantic_fields__"):
         names = names or list(getattr(kind, mark, ()))
     return names
@@ -158,7 +158,10 @@ def _has_own_format(kind: Any, name: str) -> bool:
         or getattr(field, "exclude_if", None)
         or decorators.model_serializers
         or getattr(kind, "model_config", {}).get("json_encoders")
-        or any({name, "*"}.intersection(each.info.fields) for each in decorators.field_serializers.values())
+        or any(
+            {name, "*"}.intersection(serializer.info.fields)
+            for serializer in decorators.field_serializers.values()
+        )
         or any(map(_names_serializer, (field.annotation, *field.metadata)))
     )
 
@@ -181,7 +184,7 @@ def _is_same(sent: Any, arrived: Any) -> bool:
         return str(sent) == str(arrived)  # also NaN
     if isinstance(sent, int | float) and isinstance(arrived, int | float):
         return False
-    if sent is not None and not any("__eq__" in vars(each) for each in type(sent).__mro__[:-1]):
+    if sent is not None and not any("__eq__" in vars(cls) for cls in type(sent).__mro__[:-1]):
         return True  # two such objects are never equal
     if type(sent) is type(arrived) or sent is None or arrived is None:
         return False

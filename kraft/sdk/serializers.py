@@ -206,7 +206,7 @@ def serializer_for[T](kind: ValueType[T]) -> Serializer[T]:
         return kind
     declared = resolved(kind)  # a NewType has the format of its base
     try:
-        members = [each for each in get_args(declared) if each is not NoneType]
+        members = [member for member in get_args(declared) if member is not NoneType]
         if len(members) == 1 and len(get_args(declared)) == 2 and declared == members[0] | None:
             return _Nullable(serializer_for(members[0]))
         if NoneType in get_args(declared) and event_classes(rest := _without_none(declared)):
@@ -222,4 +222,4 @@ def serializer_for[T](kind: ValueType[T]) -> Serializer[T]:
 def _without_none(kind: object) -> Any:
     if get_origin(kind) not in (Union, UnionType):
         return kind
-    return reduce(or_, [each for each in get_args(kind) if each is not NoneType])
+    return reduce(or_, [member for member in get_args(kind) if member is not NoneType])

@@ -16,7 +16,7 @@ class TableModels:
     """The table models in a core `schema`, at any depth."""
 
     def __init__(self, schema: object) -> None:
-        self._models = tuple(each for each in models_in(schema) if each.model_config.get("table"))
+        self._models = tuple(model for model in models_in(schema) if model.model_config.get("table"))
 
     def validated[T](self, value: T) -> T:
         """Give the rows in a decoded value their declared types; raises pydantic's ValidationError."""

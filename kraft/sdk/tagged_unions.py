@@ -23,11 +23,11 @@ class EventTags:
     """The tag's `field`, and the `tags` of each class; raises TypeError if two classes look alike."""
 
     def __init__(self, classes: tuple[type, ...]) -> None:
-        declared = {each: _declared_tags(each) for each in classes}
-        shared = [name for name in declared[classes[0]] if all(name in each for each in declared.values())]
-        distinct = [name for name in shared if _are_distinct([each[name] for each in declared.values()])]
+        declared = {cls: _declared_tags(cls) for cls in classes}
+        shared = [name for name in declared[classes[0]] if all(name in tags for tags in declared.values())]
+        distinct = [name for name in shared if _are_distinct([tags[name] for tags in declared.values()])]
         self.field = distinct[0] if distinct and _DEFAULT_FIELD not in distinct else _DEFAULT_FIELD
-        self.tags = {each: declared[each].get(self.field) or (self._name(each),) for each in classes}
+        self.tags = {cls: declared[cls].get(self.field) or (self._name(cls),) for cls in classes}
         if not _are_distinct(list(self.tags.values())):
             raise TypeError(
                 f"two classes have the same tag. Give each a Literal of its own as `{self.field}`"
@@ -38,13 +38,15 @@ class EventTags:
         if len(self.tags[cls]) == 1:
             return self.tags[cls][0]
         described: Any = inspect.type_info(cls)
-        return next(getattr(value, each.name) for each in described.fields if each.encode_name == self.field)
+        return next(
+            getattr(value, field.name) for field in described.fields if field.encode_name == self.field
+        )
 
     def _name(self, cls: type) -> str:
         described: Any = inspect.type_info(cls)
         if getattr(described, "array_like", False) or getattr(described, "forbid_unknown_fields", False):
             raise TypeError(f"`{cls.__name__}` has no room for a tag. Declare every struct with tag=True")
-        if any(each.encode_name == self.field for each in described.fields):
+        if any(field.encode_name == self.field for field in described.fields):
             raise TypeError(
                 f"the field `{self.field}` of `{cls.__name__}` does not name the class. Give every class a "
                 f'field such as `kind: Literal["{cls.__name__}"]`'
@@ -65,7 +67,7 @@ def _declared_tags(cls: type) -> dict[str, tuple[object, ...]]:
 
 
 def _are_distinct(tags: list[tuple[object, ...]]) -> bool:
-    return len({tag for each in tags for tag in each}) == sum(map(len, tags))
+    return len({tag for class_tags in tags for tag in class_tags}) == sum(map(len, tags))
 
 
 def union_functions(functions: dict[type, JsonFunctions]) -> JsonFunctions:

@@ -296,7 +296,7 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
             self,
             group or replay_group(self.name),
             None if to is None else checked_name(to),
-            None if origins is None else [checked_name(each) for each in origins],
+            None if origins is None else [checked_name(origin) for origin in origins],
             again=again,
             all_groups=all_groups,
         )

@@ -115,8 +115,8 @@ class TopicLookup:
         """The number of partitions, or 0 while the topic is unknown."""
         request = MetadataRequest((topic,), create)
         response = await self._cluster.call_any(ApiKey.METADATA, request)
-        for each in response.topics:
-            code = ErrorCode.of(each.error_code)
+        for described in response.topics:
+            code = ErrorCode.of(described.error_code)
             if code is ErrorCode.NONE:
                 await self._cluster.refresh([topic])
             elif not code.retriable:

@@ -152,7 +152,9 @@ class TypedTopic[K, V]:
         """A forwarded header with a schema's GUID would override the id that the serializer writes."""
         pairs = encode_headers(headers)
         return (
-            [each for each in pairs if each[0] not in self._stale_headers] if self._stale_headers else pairs
+            [header for header in pairs if header[0] not in self._stale_headers]
+            if self._stale_headers
+            else pairs
         )
 
     def encode_key(self, key: K | None) -> bytes | None:
@@ -182,8 +184,8 @@ class TypedTopic[K, V]:
     async def prepare_decoding(self, keys: Iterable[bytes | None], values: Iterable[bytes | None]) -> None:
         """Let the serializers fetch schemas. Only a serializer that needs schemas iterates its payloads."""
         self._drop_outdated_ids()
-        await self.key_serializer.prepare_decoding(each for each in keys if each is not None)
-        await self.value_serializer.prepare_decoding(each for each in values if each is not None)
+        await self.key_serializer.prepare_decoding(key for key in keys if key is not None)
+        await self.value_serializer.prepare_decoding(value for value in values if value is not None)
 
     async def prepare_records(self, records: Callable[[], Iterable[StoredParts]]) -> None:
         """`prepare_decoding` for whole records, whose headers may name their schemas."""

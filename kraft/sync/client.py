@@ -103,7 +103,7 @@ class SyncClient:
     ) -> Reader[Any, Any]:
         """Like `Topic.read`, for a list of topics or names, or for a pattern from `re.compile`."""
         if isinstance(topics, Iterable) and not isinstance(topics, str):
-            topics = [each.twin if isinstance(each, Topic) else each for each in topics]
+            topics = [topic.twin if isinstance(topic, Topic) else topic for topic in topics]
         options = with_blocking_callbacks(self._loop, options)
         reader = self._loop.apply(lambda: self._client.read(topics, value=value, key=key, **options))
         return Reader(self._loop, reader)
@@ -119,7 +119,7 @@ class SyncClient:
     def queue(self, topics: Any, name: str, **options: Unpack[QueueOptions]) -> Queue[Any, Any]:
         """Like `Topic.queue`, for a list of topics or names: `k.queue([paid, free], "resize")`."""
         listed = topics if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]
-        twins = [each.twin if isinstance(each, Topic) else each for each in listed]
+        twins = [topic.twin if isinstance(topic, Topic) else topic for topic in listed]
         return Queue(self._loop, self._loop.apply(lambda: self._client.queue(twins, name, **options)))
 
     def transaction(self) -> AbstractContextManager[Transaction]:

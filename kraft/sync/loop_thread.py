@@ -145,7 +145,9 @@ class LoopThread:
                 "client. Use another client."
             )
         caller = self._threads.caller()
-        outer = next((each for each in self._calls.copy() if each.caller is caller), None)
+        outer = next(
+            (pending_call for pending_call in self._calls.copy() if pending_call.caller is caller), None
+        )
         inbox = outer.inbox if outer else self._threads.new_inbox()
         call = _Call(partial(function, *args, **kwargs), inbox, caller)
         self._calls.add(call)

@@ -20,7 +20,10 @@ REQUEST_TIMEOUT = 2.0
 
 
 def _is_in_sync(topic: CachedTopic) -> bool:
-    return all(len(each.isr) == len(each.replicas) and each.leader >= 0 for each in topic.partitions)
+    return all(
+        len(partition.isr) == len(partition.replicas) and partition.leader >= 0
+        for partition in topic.partitions
+    )
 
 
 class Observer:
@@ -61,7 +64,7 @@ class Observer:
         Every broker is asked, since a returning broker may have stale metadata.
         """
         return all(
-            {each.node_id for each in response.brokers} == set(brokers)
+            {broker.node_id for broker in response.brokers} == set(brokers)
             and len(topics := describe_topics(response)) >= min_topics
             and all(map(_is_in_sync, topics))
             for response in await self.metadata_of(brokers)

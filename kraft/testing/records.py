@@ -82,13 +82,13 @@ def batch[K, V](records: Iterable[Record[K, V]]) -> Batch[K, V]:
     The batch has the first record's topic and partition. Offsets count up from the first record's offset.
     """
     listed = list(records)
-    if not listed or not all(isinstance(each, Record) for each in listed):
+    if not listed or not all(isinstance(record, Record) for record in listed):
         raise UsageError("A batch needs one record or more. Make the records with kraft.testing.record().")
     first = listed[0]
     source: DecodedTopic[K, V] = DecodedTopic()
-    for offset, each in enumerate(listed, first.offset):
-        source.add(offset, each)
-    rows = [(each.timestamp, each.raw_key, each.raw_value, each.headers) for each in listed]
+    for offset, record in enumerate(listed, first.offset):
+        source.add(offset, record)
+    rows = [(record.timestamp, record.raw_key, record.raw_value, record.headers) for record in listed]
     data = build_batch(rows, base_offset=first.offset)
     fetched = FetchedBatch(read_header(data, 0), data[BATCH_OVERHEAD:], 0)
     return Batch(

@@ -26,14 +26,14 @@ def memory_limits(root: str = "") -> Iterator[MemoryLimit]:
     for folder, is_version_1 in _groups("memory", root):
         names = ["limit_in_bytes"] if is_version_1 else ["max", "high"]
         texts = (system_text(f"{folder}/memory.{name}").strip() for name in names)
-        size = min((int(each) for each in texts if each.isdecimal()), default=_NO_LIMIT)
+        size = min((int(text) for text in texts if text.isdecimal()), default=_NO_LIMIT)
         if size < _NO_LIMIT:
             yield MemoryLimit(size, folder, is_version_1)
 
 
 def memory_limit(root: str = "") -> int | None:
     """The bytes that this process and its neighbours in the group may take. None without a limit."""
-    return min((each.size for each in memory_limits(root)), default=None)
+    return min((limit.size for limit in memory_limits(root)), default=None)
 
 
 def cpu_limit(root: str = "") -> float | None:

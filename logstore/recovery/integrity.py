@@ -107,7 +107,9 @@ class Integrity:
         start = self._content.local_start
         found = (damage for segment in self._with_damage for damage in segment.damage)
         return [
-            each._replace(start=max(each.start, start)) for each in found if each.end > max(each.start, start)
+            damage._replace(start=max(damage.start, start))
+            for damage in found
+            if damage.end > max(damage.start, start)
         ]
 
     def next_damage(self, offset: int) -> Damage | None:
@@ -125,7 +127,9 @@ class Integrity:
         self._with_damage = [segment for segment in segments if segment.damage]
         if self.unchecked:
             present = set(segments)
-            self.unchecked = {each: source for each, source in self.unchecked.items() if each in present}
+            self.unchecked = {
+                segment: source for segment, source in self.unchecked.items() if segment in present
+            }
         self.fresh_from = min(self.fresh_from, content.end_offset)
         self._end_when_aged = min(self._end_when_aged, content.end_offset)
         for segment in self._with_damage:
@@ -148,7 +152,7 @@ class Integrity:
         """Record a failed read of `offset`, and return its error. The scrubber locates the damage."""
         segments = self._content.segments
         segment = segments.all[segments.holding(offset)]
-        if not any(each.start <= offset < each.end for each in segment.damage):
+        if not any(damage.start <= offset < damage.end for damage in segment.damage):
             self.note_damage(segment, Damage(offset, offset + 1))
             segment.file.report_damage()
         return damaged_at(offset)
@@ -259,7 +263,7 @@ class Integrity:
         if offset < segment.base_offset or epochs.contradict(offset, epoch):
             return 0
         later = epochs.starts_within(offset + 1, segment.next_offset, 2)  # the log may start within a batch
-        return next((each.start_offset for each in later if each.epoch != epoch), segment.next_offset)
+        return next((entry.start_offset for entry in later if entry.epoch != epoch), segment.next_offset)
 
     def _loaded_run(self, found: LogSlice, segment: Segment) -> _Run | None:
         """As `_read_run`, if a load has verified the batches and left no doubt."""
@@ -315,7 +319,7 @@ class Integrity:
         """Whether `scrub` has work. The reported files come first, and are read as their readers saw them."""
         if self._suspects:
             self._doubt()
-            reported = [each for each in self._content.segments.all if each.file in self._suspects]
+            reported = [segment for segment in self._content.segments.all if segment.file in self._suspects]
             self._suspects.clear()
             waiting = self.unchecked
             self.unchecked = {}
@@ -355,7 +359,7 @@ class Integrity:
         segment, source = next(iter(self.unchecked.items()))
         layout = (content.truncations, content.failure)
         found_here = list[Damage]()
-        unlocated = [each for each in segment.damage if not each.is_located]
+        unlocated = [damaged for damaged in segment.damage if not damaged.is_located]
         largest_timestamp = NO_TIMESTAMP
         with contextlib.closing(walk(segment, content.facts, source, chunk=chunk)) as findings:
             for found in findings:

@@ -220,10 +220,10 @@ class _Repair:
                     else:
                         yield from self._keep(new, found)
             is_fruitless = self._damage and not self._has_mended
-            needs_file = any(each.start == each.end for each in segment.damage)
+            needs_file = any(damage.start == damage.end for damage in segment.damage)
             may_drop_intact = files.failed_reads > failed_reads and not self._is_shown_to_operator(known)
             if (is_fruitless and not needs_file) or (self._damage and may_drop_intact):
-                segment.damage = [each for each in segment.damage if each.is_located]
+                segment.damage = [damage for damage in segment.damage if damage.is_located]
                 segment.file.report_damage()
                 self._integrity.refresh()
                 return False
@@ -353,9 +353,9 @@ class _Repair:
             yield from new.add_hole(found.header.size, found.header, found.control)
         else:
             epochs = self._content.epochs
-            ends = [found.end, *(each for each in (given_up.start, given_up.stop) if each > offset)]
+            ends = [found.end, *(border for border in (given_up.start, given_up.stop) if border > offset)]
             if offset in given_up:
-                ends += (each.start_offset for each in epochs.starts_within(offset + 1, found.end, 1))
+                ends += (entry.start_offset for entry in epochs.starts_within(offset + 1, found.end, 1))
                 epoch = epochs.epoch_at(offset if epochs.epoch_at(offset) >= 0 else found.end)
                 yield from self._write(new, placeholder_at(offset, max(0, epoch), min(ends) - offset))
                 self._has_mended = True
@@ -491,7 +491,7 @@ def _deriving(content: LogContent) -> RepairSteps[None]:
     if states.incomplete or content.replacements != replacements:
         return
     if epochs is not None:
-        later = [each for each in content.epochs.entries if each.start_offset >= end]
+        later = [entry for entry in content.epochs.entries if entry.start_offset >= end]
         content.replace_epochs(EpochCache([*epochs.entries, *later]))
     states.verifications = content.producers.verifications
     content.producers = states

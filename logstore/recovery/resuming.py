@@ -52,7 +52,9 @@ def resume(
         _restore(segment, checkpoint)
         # Epochs never fall, so the batches on both sides of each boundary prove all batches between them.
         boundaries = {end, recovery_point, *(start for _, start in epochs.entries + known.entries)}
-        offsets = sorted(offset for each in boundaries for offset in (each - 1, each) if base <= offset < end)
+        offsets = sorted(
+            offset for boundary in boundaries for offset in (boundary - 1, boundary) if base <= offset < end
+        )
         for offset in offsets:
             header = _header_at(segment, segment.locate(offset))
             was_synced = header.base_offset < recovery_point

@@ -37,8 +37,10 @@ def is_refuted(
         with contextlib.suppress(KafkaError):  # damage refutes nothing
             batches = scan_headers(segment.file, 0, segment.file.size())
             if segment in loaded:
-                here = [each for each in borders if segment.base_offset <= each < segment.next_offset]
-                batches = chain.from_iterable(islice(segment.scan(segment.locate(each)), 1) for each in here)
+                here = [border for border in borders if segment.base_offset <= border < segment.next_offset]
+                batches = chain.from_iterable(
+                    islice(segment.scan(segment.locate(border)), 1) for border in here
+                )
             for _, header in batches:
                 is_synced = segment.base_offset <= header.base_offset < known_to
                 if is_synced and epochs.contradict(header.base_offset, header.partition_leader_epoch):
@@ -118,7 +120,9 @@ class ProducerReplay:
 
     def derive(self, segments: Sequence[Segment], end: int) -> LogSteps[ProducerStates]:
         """The state at `end`. It is incomplete too while a transaction index is lost. Raises StorageError."""
-        while lost := [each for each in segments if each.aborted.is_lost and each.base_offset < end]:
+        while lost := [
+            segment for segment in segments if segment.aborted.is_lost and segment.base_offset < end
+        ]:
             yield from self._load(segments, lost[0].base_offset)
             if not (yield from self.go_on(segments, end)).incomplete or lost[0].aborted.is_lost:
                 return self.states
@@ -147,7 +151,7 @@ class ProducerReplay:
                 segment.aborted.is_lost and start <= segment.base_offset and not self.states.incomplete
             )
             segment.aborted.is_lost &= not is_rebuilt
-            if [each for each in found if segment.aborted.include(each)] or is_rebuilt:
+            if [transaction for transaction in found if segment.aborted.include(transaction)] or is_rebuilt:
                 yield from self._save_aborted(segment)
         return self.states
 

@@ -66,13 +66,15 @@ class LogBuilder:
         """Begin at the first remote segment, with the producers' state that no batch from there on shows."""
         content = self._content
         remote = self._remote
-        first_offset = min([remote.start_offset, *(each.base_offset for each in remote.spans)])
+        first_offset = min([remote.start_offset, *(span.base_offset for span in remote.spans)])
         if not first_offset:
             return
         reset(content, first_offset)
         content.cleaned_to = 0
         known = decode_snapshot(producers) if producers else []
-        content.producers = ProducerStates(filter(None, (_before(each, first_offset) for each in known)))
+        content.producers = ProducerStates(
+            filter(None, (_before(producer, first_offset) for producer in known))
+        )
         sync_file(self._storage, content.snapshots.save(first_offset, content.producers))
 
     def add(self, span: Span, data: Buffer) -> None:
@@ -107,7 +109,7 @@ class LogBuilder:
     def _fill(self, end: int) -> None:
         """Reach `end` by empty batches."""
         while (offset := self._log.end_offset) < end:
-            stops = (each.start_offset for each in self._epochs.starts_within(offset + 1, end, 1))
+            stops = (entry.start_offset for entry in self._epochs.starts_within(offset + 1, end, 1))
             count = min(next(stops, end) - offset, _LONGEST_PLACEHOLDER)
             self._append(placeholder_at(offset, self._next_epoch(), count))
 
@@ -158,7 +160,7 @@ class LogBuilder:
         self._log.append_as_follower(batches, epoch_starts=self._remote.epochs)
 
     def _open_transactions(self) -> list[ProducerState]:
-        return [each for each in self._log.producers if each.transaction_start is not None]
+        return [producer for producer in self._log.producers if producer.transaction_start is not None]
 
     def _next_epoch(self) -> int:
         return max(0, self._log.latest_epoch, self._epochs.epoch_at(self._log.end_offset))

@@ -63,7 +63,7 @@ class RemoteLog(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def size(self) -> int:
         """Bytes of all batches."""
-        return sum(each.size for each in self.spans)
+        return sum(span.size for span in self.spans)
 
     def agreed_end(self, epochs: Sequence[EpochStart], end_offset: int) -> int:
         """The offset below which a local log has the same records (KIP-279); 0 without a common record.

@@ -70,7 +70,7 @@ def segments_from(spans: Sequence[Span], offset: int, most: int) -> Reading[list
 
 def without_head(spans: Sequence[Span], start: int) -> Reading[tuple[Span, ...]]:
     """The spans without the remote segments that end at or before `start`."""
-    kept = tuple(each for each in spans if each.next_offset > start)
+    kept = tuple(span for span in spans if span.next_offset > start)
     if kept and kept[0].height and kept[0].base_offset < start:
         return (yield from without_head((yield from children(kept[0])), start)) + kept[1:]
     return kept
@@ -78,7 +78,7 @@ def without_head(spans: Sequence[Span], start: int) -> Reading[tuple[Span, ...]]
 
 def without_tail(spans: Sequence[Span], end: int) -> Reading[tuple[Span, ...]]:
     """The spans with the batches that end at or before `end`."""
-    kept = tuple(each for each in spans if each.base_offset < end)
+    kept = tuple(span for span in spans if span.base_offset < end)
     if not kept or kept[-1].next_offset <= end:
         return kept
     if kept[-1].height:
@@ -96,14 +96,14 @@ def _shortened(span: Span, end: int) -> Reading[tuple[Span, ...]]:
     if span.aborted is not None:
         aborted = AbortedTransactions.decode(span.base_offset, bytes((yield span.aborted)))
         aborted.truncate(end)
-    size = sum(each.size for each in batches)
+    size = sum(batch.size for batch in batches)
     shortened = replace(
         span,
         next_offset=batches[-1].next_offset,
         size=size,
-        max_timestamp=max(each.largest_timestamp for each in batches),
+        max_timestamp=max(batch.largest_timestamp for batch in batches),
         content=span.content.beginning(memoryview(data)[:size]),
-        aborted_from=min((each.first_offset for each in aborted), default=None),
+        aborted_from=min((transaction.first_offset for transaction in aborted), default=None),
         aborted=span.aborted.beginning(aborted.encode()) if span.aborted is not None and aborted else None,
     )
     return (shortened,)
@@ -125,13 +125,13 @@ def folded(spans: Sequence[Span], add: AddExtent) -> tuple[Span, ...]:
 
 def page_of(spans: Sequence[Span], add: AddExtent) -> Span:
     """A new index page for neighbouring spans of one height."""
-    aborted_from = (each.aborted_from for each in spans if each.aborted_from is not None)
+    aborted_from = (span.aborted_from for span in spans if span.aborted_from is not None)
     return Span(
         spans[0].base_offset,
         spans[-1].next_offset,
-        sum(each.size for each in spans),
-        max(each.max_timestamp for each in spans),
-        max(each.written_ms for each in spans),
+        sum(span.size for span in spans),
+        max(span.max_timestamp for span in spans),
+        max(span.written_ms for span in spans),
         add(msgspec.msgpack.encode(spans)),
         spans[0].height + 1,
         min(aborted_from, default=None),

@@ -292,7 +292,7 @@ class Entries:
         """The valid entries of these batches by position; none if all agree, which needs no checksum."""
         slot = self._places.pop(start, None) or self._slot_of(read_at, slots, start)
         data = read_at(slot * SLOT, len(identities) * SLOT)
-        if len(data) % SLOT == 0 and [each for (each,) in _IDENTITY.iter_unpack(data)] == identities:
+        if len(data) % SLOT == 0 and [identity for (identity,) in _IDENTITY.iter_unpack(data)] == identities:
             if len(self._places) >= _KEPT_PLACES:
                 self._places.clear()
             self._places[end] = slot + len(identities)

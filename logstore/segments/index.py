@@ -151,7 +151,7 @@ class TimeIndex:
         """Timestamp and offset of the entries that decide `reached`: its result, and the entry before."""
         number = bisect_left(self._timestamps, timestamp)
         numbers = range(max(0, number - 1), min(number + 1, len(self._offsets)))
-        return [(self._timestamps[each], self._base + self._offsets[each]) for each in numbers]
+        return [(self._timestamps[entry], self._base + self._offsets[entry]) for entry in numbers]
 
     def largest_before(self, offset: int) -> int:
         """The largest timestamp among the entries before `offset`; -1 if there is none."""

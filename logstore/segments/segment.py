@@ -245,9 +245,9 @@ class Segment:
         self._start_recent(offset)
         self.aborted.truncate(offset)
         self.damage = [
-            each._replace(end=min(each.end, offset), end_position=min(each.end_position, position))
-            for each in self.damage
-            if each.start < offset
+            damage._replace(end=min(damage.end, offset), end_position=min(damage.end_position, position))
+            for damage in self.damage
+            if damage.start < offset
         ]
 
     # Opening.
@@ -468,7 +468,7 @@ class Segment:
 
     def is_damaged_at(self, position: int) -> bool:
         """Whether a byte of the file belongs to the known damage."""
-        return any(each.position <= position < each.end_position for each in self.damage)
+        return any(damage.position <= position < damage.end_position for damage in self.damage)
 
     def at_hand[Found](self, read: Callable[[], Found]) -> LogSteps[Found]:
         """See `Loads.in_steps`."""

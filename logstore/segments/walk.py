@@ -150,7 +150,7 @@ def _findings(steps: Iterator[Found | LogStep]) -> Iterator[Found]:
 def _anchor_before(segment: Segment, offset: int) -> tuple[int, int]:
     """The position and the offset of a batch that begins at or before `offset`."""
     anchors = [(0, segment.base_offset)]
-    anchors += ((each.end_position, each.end) for each in segment.damage if each.end <= offset)
+    anchors += ((damage.end_position, damage.end) for damage in segment.damage if damage.end <= offset)
     with contextlib.suppress(KafkaError):  # without an index, the walk begins earlier
         index = segment.indexes.offsets
         distance = 1

@@ -19,7 +19,7 @@ CAN_PROBE: Final = _mincore is not None
 if CAN_PROBE:
     _mincore.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_char_p)
 
-_LOWEST_BIT: Final = bytes(each & 1 for each in range(256))
+_LOWEST_BIT: Final = bytes(byte & 1 for byte in range(256))
 _OPENAT2: Final = ctypes.c_long(437)
 _AT_FDCWD: Final = ctypes.c_long(-100)
 _RESOLVE_CACHED: Final = 0x20

@@ -37,8 +37,10 @@ class OffsetFetchRequest(Message):
             group = self.OffsetFetchRequestGroup(group_id=self.group_id, topics=None)
             if self.topics is not None:
                 group.topics = [
-                    group.OffsetFetchRequestTopics(name=each.name, partition_indexes=each.partition_indexes)
-                    for each in self.topics
+                    group.OffsetFetchRequestTopics(
+                        name=asked_topic.name, partition_indexes=asked_topic.partition_indexes
+                    )
+                    for asked_topic in self.topics
                 ]
             self.groups = [group]
 
@@ -50,7 +52,9 @@ class OffsetFetchRequest(Message):
             self.topics = None
             if group.topics is not None:
                 topic = self.OffsetFetchRequestTopic
-                self.topics = [topic(each.name, each.partition_indexes) for each in group.topics]
+                self.topics = [
+                    topic(asked_topic.name, asked_topic.partition_indexes) for asked_topic in group.topics
+                ]
 
 
 class OffsetFetchResponse(Message):
@@ -95,8 +99,10 @@ class OffsetFetchResponse(Message):
             topic = self.OffsetFetchResponseGroup.OffsetFetchResponseTopics
             partition = topic.OffsetFetchResponsePartitions
             topics = [
-                topic(each.name, None, [partition(*astuple(offset)) for offset in each.partitions])
-                for each in self.topics
+                topic(
+                    asked_topic.name, None, [partition(*astuple(offset)) for offset in asked_topic.partitions]
+                )
+                for asked_topic in self.topics
             ]
             self.groups = [self.OffsetFetchResponseGroup("", topics, self.error_code)]
 
@@ -108,6 +114,6 @@ class OffsetFetchResponse(Message):
             partition = topic.OffsetFetchResponsePartition
             self.error_code = group.error_code
             self.topics = [
-                topic(each.name, [partition(*astuple(offset)) for offset in each.partitions])
-                for each in group.topics
+                topic(asked_topic.name, [partition(*astuple(offset)) for offset in asked_topic.partitions])
+                for asked_topic in group.topics
             ]

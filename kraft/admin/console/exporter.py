@@ -95,7 +95,7 @@ def exposition(sample: ClusterSample, now_ms: int) -> bytes:
 
 def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
     view = sample.view
-    running = [each for each in view.overview.brokers if each.state == "up"]
+    running = [broker for broker in view.overview.brokers if broker.state == "up"]
     yield "kafka_brokers", {}, len(running)
     for broker in running:
         yield "kafka_broker_info", {"id": str(broker.node_id), "address": broker.address or ""}, 1
@@ -121,14 +121,22 @@ def _series(sample: ClusterSample, now_ms: int) -> Iterator[_Series]:
 
 def _of_topic(topic: CachedTopic, measures: TopicMeasures) -> Iterator[_Series]:
     yield "kafka_topic_partitions", {"topic": topic.name}, len(topic.partitions)
-    for each in topic.partitions:
-        labels = {"topic": topic.name, "partition": str(each.index)}
-        key = (topic.name, each.index)
-        yield "kafka_topic_partition_leader", labels, each.leader
-        yield "kafka_topic_partition_leader_is_preferred", labels, each.replicas[:1] == (each.leader,)
-        yield "kafka_topic_partition_replicas", labels, len(each.replicas)
-        yield "kafka_topic_partition_in_sync_replica", labels, len(each.isr)
-        yield "kafka_topic_partition_under_replicated_partition", labels, len(each.isr) < len(each.replicas)
+    for partition in topic.partitions:
+        labels = {"topic": topic.name, "partition": str(partition.index)}
+        key = (topic.name, partition.index)
+        yield "kafka_topic_partition_leader", labels, partition.leader
+        yield (
+            "kafka_topic_partition_leader_is_preferred",
+            labels,
+            partition.replicas[:1] == (partition.leader,),
+        )
+        yield "kafka_topic_partition_replicas", labels, len(partition.replicas)
+        yield "kafka_topic_partition_in_sync_replica", labels, len(partition.isr)
+        yield (
+            "kafka_topic_partition_under_replicated_partition",
+            labels,
+            len(partition.isr) < len(partition.replicas),
+        )
         yield "kafka_topic_partition_current_offset", labels, measures.ends.get(key)
         yield "kafka_topic_partition_oldest_offset", labels, measures.starts.get(key)
 
@@ -138,18 +146,22 @@ def _of_queue(queue: QueueDetails) -> Iterator[_Series]:
     yield "kraft_queue_workers", named, queue.workers
     if (dead_letter_topic := queue.dead_letters) is not None:
         yield "kraft_queue_dead_letters", {**named, "topic": dead_letter_topic.name}, dead_letter_topic.count
-    for each in queue.partitions:
-        labels = {**named, "topic": each.topic, "partition": str(each.partition)}
-        yield "kraft_queue_start_offset", labels, each.start_offset
-        yield "kraft_queue_depth", labels, each.depth
-        yield "kraft_queue_oldest_task_age_seconds", labels, each.oldest_ms and each.oldest_ms / 1000
-        yield "kraft_queue_in_flight", labels, each.in_flight
-        yield "kraft_queue_backing_off", labels, each.backing_off
-        yield "kraft_queue_awaiting_dead_letter", labels, each.awaiting_dead_letter
-        yield "kraft_queue_redeliveries_total", labels, each.redeliveries
-        yield "kraft_queue_failed_total", labels, each.failed
-        yield "kraft_queue_dead_lettered_total", labels, each.dead_lettered
-        yield "kraft_queue_deleted_tasks", labels, each.deleted
+    for partition in queue.partitions:
+        labels = {**named, "topic": partition.topic, "partition": str(partition.partition)}
+        yield "kraft_queue_start_offset", labels, partition.start_offset
+        yield "kraft_queue_depth", labels, partition.depth
+        yield (
+            "kraft_queue_oldest_task_age_seconds",
+            labels,
+            partition.oldest_ms and partition.oldest_ms / 1000,
+        )
+        yield "kraft_queue_in_flight", labels, partition.in_flight
+        yield "kraft_queue_backing_off", labels, partition.backing_off
+        yield "kraft_queue_awaiting_dead_letter", labels, partition.awaiting_dead_letter
+        yield "kraft_queue_redeliveries_total", labels, partition.redeliveries
+        yield "kraft_queue_failed_total", labels, partition.failed
+        yield "kraft_queue_dead_lettered_total", labels, partition.dead_lettered
+        yield "kraft_queue_deleted_tasks", labels, partition.deleted
 
 
 def _of_group(group: GroupDetails, sizes: Mapping[str, int]) -> Iterator[_Series]:
@@ -157,29 +169,37 @@ def _of_group(group: GroupDetails, sizes: Mapping[str, int]) -> Iterator[_Series
     named = {"consumergroup": group.group_id}
     if group.members or not (group.gaps and group.is_active):
         yield "kafka_consumergroup_members", named, len(group.members)
-    committed = [each for each in group.offsets if each.committed is not None]
+    committed = [partition for partition in group.offsets if partition.committed is not None]
     by_topic: dict[str, list[PartitionLag]] = {}
-    for each in committed:
-        by_topic.setdefault(each.topic, []).append(each)
-        labels = {**named, "topic": each.topic, "partition": str(each.partition)}
-        yield "kafka_consumergroup_current_offset", labels, each.committed
-        if each.lag is not None:
-            yield "kafka_consumergroup_lag", labels, _offset_lag(group, each)
-            yield "kraft_consumergroup_lag_seconds", labels, each.lag_ms and each.lag_ms / 1000
-            yield "kraft_consumergroup_stuck", labels, each.stuck
-            yield "kraft_consumergroup_deleted_unread", labels, None if each.start is None else each.deleted
-            yield "kraft_consumergroup_beyond_end", labels, each.beyond_end
+    for partition in committed:
+        by_topic.setdefault(partition.topic, []).append(partition)
+        labels = {**named, "topic": partition.topic, "partition": str(partition.partition)}
+        yield "kafka_consumergroup_current_offset", labels, partition.committed
+        if partition.lag is not None:
+            yield "kafka_consumergroup_lag", labels, _offset_lag(group, partition)
+            yield "kraft_consumergroup_lag_seconds", labels, partition.lag_ms and partition.lag_ms / 1000
+            yield "kraft_consumergroup_stuck", labels, partition.stuck
+            yield (
+                "kraft_consumergroup_deleted_unread",
+                labels,
+                None if partition.start is None else partition.deleted,
+            )
+            yield "kraft_consumergroup_beyond_end", labels, partition.beyond_end
     for topic, offsets in by_topic.items():
         labels = {**named, "topic": topic}
         partitions = range(0 if group.type == SHARE else sizes.get(topic, 0))
-        uncommitted = sorted(set(partitions).difference(each.partition for each in offsets))
+        uncommitted = sorted(set(partitions).difference(partition.partition for partition in offsets))
         for index in uncommitted:
             yield "kafka_consumergroup_current_offset", {**labels, "partition": str(index)}, -1
             yield "kafka_consumergroup_lag", {**labels, "partition": str(index)}, -1
-        total = sum(each.committed or 0 for each in offsets) - len(uncommitted)
+        total = sum(partition.committed or 0 for partition in offsets) - len(uncommitted)
         yield "kafka_consumergroup_current_offset_sum", labels, total
-        if all(each.lag is not None for each in offsets):
-            yield "kafka_consumergroup_lag_sum", labels, sum(_offset_lag(group, each) for each in offsets)
+        if all(partition.lag is not None for partition in offsets):
+            yield (
+                "kafka_consumergroup_lag_sum",
+                labels,
+                sum(_offset_lag(group, partition) for partition in offsets),
+            )
 
 
 def _offset_lag(group: GroupDetails, partition: PartitionLag) -> int:

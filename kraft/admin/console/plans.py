@@ -57,7 +57,7 @@ class PlanStore:
     async def apply(self, plan: KeptPlan) -> object:
         """Start the plan unless it has started, and await its result. A cancelled caller stops nothing."""
         if plan.run is None:
-            if sum(each.is_running for each in self._plans.values()) >= MAX_RUNNING_PLANS:
+            if sum(kept_plan.is_running for kept_plan in self._plans.values()) >= MAX_RUNNING_PLANS:
                 raise ApiError(429, "busy", f"{MAX_RUNNING_PLANS} plans are running", "Try again later.")
             plan.run = asyncio.create_task(plan.apply())
         return await shielded(plan.run)

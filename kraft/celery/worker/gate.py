@@ -112,7 +112,7 @@ class Gate:
         with self._lock:
             # An exit code of 0 also means a stop.
             is_stopping = any(
-                type(each) is int or each for each in (state.should_stop, state.should_terminate)
+                type(flag) is int or flag for flag in (state.should_stop, state.should_terminate)
             )
             while self._waiting and not is_stopping and self._has_free_slot():
                 entry = heapq.heappop(self._waiting)

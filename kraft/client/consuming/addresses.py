@@ -19,12 +19,12 @@ _SIGN: Final = _GROUP.encode()
 
 def address_headers(topic: str, groups: Iterable[str]) -> list[tuple[str, bytes | None]]:
     """The headers of a record of `topic` that is only for these groups."""
-    return [(_TOPIC, topic.encode()), *((_GROUP, each.encode()) for each in sorted(groups))]
+    return [(_TOPIC, topic.encode()), *((_GROUP, group.encode()) for group in sorted(groups))]
 
 
 def is_for_others(headers: Iterable[tuple[str, bytes | None]], topic: str, group: str) -> bool:
     """Whether `group` skips a record of `topic`."""
-    address = [each for each in headers if each[0] in (_TOPIC, _GROUP)]
+    address = [header for header in headers if header[0] in (_TOPIC, _GROUP)]
     groups = [content for name, content in address if name == _GROUP]
     return bool(groups) and (_TOPIC, topic.encode()) in address and group.encode() not in groups
 

@@ -26,16 +26,16 @@ def assign_ranges(members: Sequence[Subscriber], partitions: Mapping[str, int]) 
     """
     assigned: dict[str, Assignment] = {member.member_id: {} for member in members}
     ordered = sorted(
-        members, key=lambda each: (each.instance_id is None, each.instance_id or "", each.member_id)
+        members, key=lambda member: (member.instance_id is None, member.instance_id or "", member.member_id)
     )
     for topic, count in sorted(partitions.items()):
         readers = [member.member_id for member in ordered if topic in member.topics]
         if not readers or not count:
             continue
-        each, more = divmod(count, len(readers))
+        share, more = divmod(count, len(readers))
         start = 0
         for rank, member_id in enumerate(readers):
-            end = start + each + (rank < more)
+            end = start + share + (rank < more)
             if end > start:
                 assigned[member_id][topic] = list(range(start, end))
             start = end

@@ -46,9 +46,9 @@ class Decoded(NamedTuple):
     def after(self, offset: int) -> Found:
         """The position after the record at `offset`."""
         epoch = NO_EPOCH
-        for first, each in self.epochs:
+        for first, first_epoch in self.epochs:
             if first <= offset:
-                epoch = each
+                epoch = first_epoch
         return Found(offset + 1, epoch)
 
     @property
@@ -106,13 +106,15 @@ def unpack(
     count = 0
     size = 0
     rest = None
-    begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
+    begins = (
+        deque(sorted(aborted or (), key=lambda transaction: transaction[1])) if committed_only else deque()
+    )
     dropped: set[int] = set()
     taken: list[FetchedBatch] = []
     epochs: list[tuple[int, int]] = []
     for start, header in headers(data):
         if size and size >= limit:
-            still_aborted = [*((each, -1) for each in sorted(dropped)), *begins]
+            still_aborted = [*((offset, -1) for offset in sorted(dropped)), *begins]
             rest = Packed(data[start:], still_aborted, None if origin is None else origin + start)
             break
         next_offset = header.next_offset

@@ -129,7 +129,7 @@ class LeaderFetches:
         self.led = dict(led)
         self.asked = {}
         self.names = {}
-        has_ids = all(each.has_topic_id for each, _ in led.values())
+        has_ids = all(tracked.has_topic_id for tracked, _ in led.values())
         self._by_id = has_ids and connection.version(ApiKey.FETCH, WITH_TOPIC_IDS) >= _FIRST_WITH_IDS
         self._calm += 1
         self._epoch = _OPENING if self._calm > CALM_FETCHES and len(led) > FEW_PARTITIONS else _CLOSING

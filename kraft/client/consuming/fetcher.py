@@ -147,24 +147,28 @@ class Fetcher:
     @property
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset of each assigned partition."""
-        return {partition: each.offset for partition, each in self.exact_positions.items()}
+        return {partition: position.offset for partition, position in self.exact_positions.items()}
 
     @property
     def exact_positions(self) -> dict[TopicPartition, Found]:
         """The next offset of each assigned partition, with the leader epoch of the preceding record."""
-        return {key: each.position for key, each in self._tracked.items() if each.position is not UNRESOLVED}
+        return {
+            key: tracked.position
+            for key, tracked in self._tracked.items()
+            if tracked.position is not UNRESOLVED
+        }
 
     def positions_of(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
         """The `positions` of some assigned partitions."""
-        found = ((each, self._tracked[each].position) for each in partitions)
-        return {each: position.offset for each, position in found if position is not UNRESOLVED}
+        found = ((partition, self._tracked[partition].position) for partition in partitions)
+        return {partition: position.offset for partition, position in found if position is not UNRESOLVED}
 
     def lag(self, offsets: Mapping[TopicPartition, int]) -> int | None:
         """The distance from `offsets` to the high watermarks of the latest fetches; None before the first."""
         lags = [
-            max(0, each.high_watermark - offsets[partition])
-            for partition, each in self._tracked.items()
-            if min(each.high_watermark, offsets.get(partition, -1)) >= 0
+            max(0, tracked.high_watermark - offsets[partition])
+            for partition, tracked in self._tracked.items()
+            if min(tracked.high_watermark, offsets.get(partition, -1)) >= 0
         ]
         return sum(lags) if lags else None
 
@@ -306,21 +310,21 @@ class Fetcher:
     def _check_sessions(self) -> list[int]:
         """The leaders of resting partitions. New metadata or a closed connection end the fetch sessions."""
         cluster = self._cluster
-        sessions = {node_id: each for node_id, each in self._fetches.items() if each.has_session}
+        sessions = {node_id: fetches for node_id, fetches in self._fetches.items() if fetches.has_session}
         if not sessions:
             return []
         is_moved = any(
-            each.connection is not cluster.connected(node_id, self._purpose)
-            for node_id, each in sessions.items()
+            fetches.connection is not cluster.connected(node_id, self._purpose)
+            for node_id, fetches in sessions.items()
         )
         if is_moved or self._basis != (cluster.replacements, cluster.brokers, cluster.topics):
             self._end_sessions()
             return []
         for partition in sorted((self.paused | self._held).difference(self._awake)):
-            for each in sessions.values():
-                if partition in each.led:
-                    self._wake(partition, each)
-        return [node_id for node_id, each in sessions.items() if len(each.awake) < len(each.led)]
+            for fetches in sessions.values():
+                if partition in fetches.led:
+                    self._wake(partition, fetches)
+        return [node_id for node_id, fetches in sessions.items() if len(fetches.awake) < len(fetches.led)]
 
     def _wake(self, partition: TopicPartition, fetches: LeaderFetches) -> None:
         fetches.awake.add(partition)
@@ -329,8 +333,8 @@ class Fetcher:
     def _end_sessions(self) -> None:
         """Wake all partitions. Whatever concerns a partition that may rest must call this."""
         self._awake = self._tracked
-        for each in self._fetches.values():
-            each.end_session()
+        for fetches in self._fetches.values():
+            fetches.end_session()
 
     def _let_rest(self, partitions: Iterable[TopicPartition]) -> None:
         if self._awake is self._tracked:
@@ -411,8 +415,8 @@ class Fetcher:
         cluster = self._cluster
         future = fetches.send(connection, led, self._options, max_wait)
         if fetches.has_session:
-            self._let_rest(each for each in led if each not in fetches.awake)
-        elif fetches.is_opening and len({each.has_topic_id for each in self._tracked.values()}) > 1:
+            self._let_rest(partition for partition in led if partition not in fetches.awake)
+        elif fetches.is_opening and len({tracked.has_topic_id for tracked in self._tracked.values()}) > 1:
             fetches.end_session()  # a session has either ids or names
         elif fetches.is_opening:
             self._basis = cluster.replacements, cluster.brokers.copy(), cluster.topics.copy()
@@ -522,9 +526,15 @@ class Fetcher:
         options = self._options
         share = options.buffer_bytes // 4 // max(1, len(self._tracked))
         idle = self.paused | self._held
-        packed = {key: each for key, each in self._awake.items() if each.packed is not None}
-        due = {key for key, each in packed.items() if not (each.inflated or each.asking or key in idle)}
-        room = options.buffer_bytes // 3 - sum(each.inflated for each in self._awake.values()) if due else 0
+        packed = {key: tracked for key, tracked in self._awake.items() if tracked.packed is not None}
+        due = {
+            key for key, tracked in packed.items() if not (tracked.inflated or tracked.asking or key in idle)
+        }
+        room = (
+            options.buffer_bytes // 3 - sum(tracked.inflated for tracked in self._awake.values())
+            if due
+            else 0
+        )
         if room < 0:
             for partition, tracked in self._awake.items():
                 # A running lookup may return the old `ahead`, which would skip the discarded records.
@@ -548,10 +558,10 @@ class Fetcher:
 
     def _place(self, led: LedPartitions) -> None:
         """Find the missing positions of one leader's partitions, and validate their other positions."""
-        unresolved = [each for each, (tracked, _) in led.items() if tracked.ahead is UNRESOLVED]
+        unresolved = [partition for partition, (tracked, _) in led.items() if tracked.ahead is UNRESOLVED]
         epochs = {
-            each: tracked.ahead.epoch
-            for each, (tracked, leader) in led.items()
+            partition: tracked.ahead.epoch
+            for partition, (tracked, leader) in led.items()
             if 0 <= tracked.ahead.epoch <= leader.epoch
         }
         starts = None
@@ -664,14 +674,18 @@ class Fetcher:
         """Record a failure of each partition, and return the shortest of their pauses."""
         cluster = self._cluster
         now = asyncio.get_running_loop().time()
-        tracked = {each: self._tracked[each] for each in partitions if each in self._tracked}
-        backoffs = [self._backoffs.setdefault(each, Backoff(cluster.options.retry)) for each in tracked]
+        tracked = {
+            partition: self._tracked[partition] for partition in partitions if partition in self._tracked
+        }
+        backoffs = [
+            self._backoffs.setdefault(partition, Backoff(cluster.options.retry)) for partition in tracked
+        ]
         if any(partition.topic in cluster.topics for partition in tracked):
-            causes = (each.cause for each in tracked.values() if each.cause is not None)
-            oldest = max(backoffs, key=lambda each: each.waited)
+            causes = (buffer.cause for buffer in tracked.values() if buffer.cause is not None)
+            oldest = max(backoffs, key=lambda backoff: backoff.waited)
             cause = next(causes, ErrorCode.LEADER_NOT_AVAILABLE)
             cluster.events.retry(ApiKey.FETCH, listed(tracked), cause, oldest)
-        return min((each.fail(now) for each in backoffs), default=0.0)
+        return min((backoff.fail(now) for backoff in backoffs), default=0.0)
 
     async def _back_off_if_unknown(self, topics: set[str]) -> None:
         self._misses = self._misses + 1 if topics.isdisjoint(self._cluster.topics) else 0

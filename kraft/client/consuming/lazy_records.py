@@ -128,7 +128,7 @@ class LazyRecords(Sequence[DecodedRecord]):
 
     def __reduce__(self) -> tuple[object, ...]:
         """Copy the needed batches. A payload may be a view of a whole response."""
-        batches = [FetchedBatch(each.header, bytes(each.payload), each.first) for each, _ in self.spans()]
+        batches = [FetchedBatch(batch.header, bytes(batch.payload), batch.first) for batch, _ in self.spans()]
         return LazyRecords, (batches, self._numbers)
 
     def _batch_index(self, number: int) -> int:

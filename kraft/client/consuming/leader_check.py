@@ -62,7 +62,7 @@ class LeaderCheck:
         with suppress(KafkaError, *CONNECTION_FAILURES):
             if routine:
                 listed = (await self._metadata(node_id, ())).brokers
-                if cluster.brokers.keys() <= {each.node_id for each in listed}:
+                if cluster.brokers.keys() <= {broker.node_id for broker in listed}:
                     return
             response = await self._metadata(node_id, tuple(cluster.topics))
             if any(map(self._is_newer, describe_topics(response))):

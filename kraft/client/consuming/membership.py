@@ -438,11 +438,11 @@ def assign(
     protocol: str = PROTOCOL,
 ) -> dict[str, bytes]:
     """Encode the SyncGroup assignment of each member that the JoinGroup response lists."""
-    subscriptions = {each.member_id: subscription_of(each) for each in members}
+    subscriptions = {member.member_id: subscription_of(member) for member in members}
     if protocol == COOPERATIVE_STICKY:
         assigned = assign_sticky(subscriptions, partitions)
     else:
-        assigned = assign_ranges([subscriber_of(each) for each in members], partitions)
+        assigned = assign_ranges([subscriber_of(member) for member in members], partitions)
     return {
         member_id: write_assignment(
             tuple((topic, tuple(indexes)) for topic, indexes in topics.items()),

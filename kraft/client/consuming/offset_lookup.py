@@ -98,15 +98,18 @@ class OffsetLookup:
             return ListOffsetsRequest(
                 replica_id=CONSUMER,
                 isolation_level=self._isolation_level,
-                topics=[topic_class(name=name, partitions=each) for name, each in topics.items()],
+                topics=[
+                    topic_class(name=name, partitions=asked_partitions)
+                    for name, asked_partitions in topics.items()
+                ],
                 timeout_ms=int(self._longest * 1000),
             )
 
         def results(response: ListOffsetsResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
-                for each in topic.partitions:
-                    found = Found(each.offset, each.leader_epoch)
-                    yield TopicPartition(topic.name, each.partition_index), each.error_code, found
+                for partition in topic.partitions:
+                    found = Found(partition.offset, partition.leader_epoch)
+                    yield TopicPartition(topic.name, partition.partition_index), partition.error_code, found
 
         return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, results, is_search=timestamp >= 0)
 
@@ -118,10 +121,10 @@ class OffsetLookup:
             # The ends come first, so that no record is skipped that arrives between the two requests.
             found = await self.by_time(partitions, LATEST)
             recent = await self.by_time(partitions, max(0, time.time_ns() // 1_000_000 - reset.ms))
-            found |= {partition: each for partition, each in recent.items() if each.offset >= 0}
+            found |= {partition: position for partition, position in recent.items() if position.offset >= 0}
         else:
             found = await self.by_time(partitions, reset)
-        return {partition: Found(each.offset) for partition, each in found.items()}
+        return {partition: Found(position.offset) for partition, position in found.items()}
 
     async def starts(
         self, partitions: Sequence[TopicPartition], reset: OffsetReset | None
@@ -156,14 +159,17 @@ class OffsetLookup:
                 topics.setdefault(partition.topic, []).append(asked)
             return OffsetForLeaderEpochRequest(
                 replica_id=CONSUMER,
-                topics=[topic_class(topic=name, partitions=each) for name, each in topics.items()],
+                topics=[
+                    topic_class(topic=name, partitions=asked_partitions)
+                    for name, asked_partitions in topics.items()
+                ],
             )
 
         def results(response: OffsetForLeaderEpochResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
-                for each in topic.partitions:
-                    found = Found(each.end_offset, each.leader_epoch)
-                    yield TopicPartition(topic.topic, each.partition), each.error_code, found
+                for partition in topic.partitions:
+                    found = Found(partition.end_offset, partition.leader_epoch)
+                    yield TopicPartition(topic.topic, partition.partition), partition.error_code, found
 
         return await self._ask(epochs, ApiKey.OFFSET_FOR_LEADER_EPOCH, request, results)
 
@@ -218,7 +224,7 @@ class OffsetLookup:
 
         async def check_stall() -> OSError | None:
             with suppress(KafkaError, *CONNECTION_FAILURES):
-                await cluster.refresh(each.topic for each in led)
+                await cluster.refresh(partition.topic for partition in led)
             if any(cluster.known_leader(*partition) != leader for partition, leader in led.items()):
                 return DisconnectedError("the leader has changed")
             return TimeoutError() if now() >= deadline else None
@@ -235,7 +241,11 @@ class OffsetLookup:
     ) -> dict[int, dict[TopicPartition, Leader]]:
         """Group partitions by leader, refreshing stale metadata first. Leaderless partitions are omitted."""
         known = {partition: self._cluster.known_leader(*partition) for partition in partitions}
-        stale = {each.topic for each, leader in known.items() if leader is None or leader == failed.get(each)}
+        stale = {
+            partition.topic
+            for partition, leader in known.items()
+            if leader is None or leader == failed.get(partition)
+        }
         if stale:
             try:
                 await self._cluster.refresh(stale)

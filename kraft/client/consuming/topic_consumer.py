@@ -56,7 +56,10 @@ class TopicConsumer(Consumer):
 
     def _before_fetching(self) -> None:
         self.topics.look(asyncio.get_running_loop().time())
-        for topic in (*self.topics.missing, *sorted({each.topic for each in self.fetcher.recreated})):
+        for topic in (
+            *self.topics.missing,
+            *sorted({partition.topic for partition in self.fetcher.recreated}),
+        ):
             self.fetcher.remove(TopicPartition(topic, index) for index in range(self._counts.pop(topic, 0)))
         if new := self._new_partitions():
             self.fetcher.add(dict.fromkeys(new, Found(0)), self.topics.ids(new))

@@ -75,11 +75,11 @@ class WatchedTopics:
             listed = describe_topics(await self._cluster.metadata(None))
             names -= set(self.missing)
             names |= {
-                each.name
-                for each in listed
-                if not each.internal
-                and not each.name.startswith(DELAY_PREFIX)
-                and self._pattern.fullmatch(each.name)
+                topic.name
+                for topic in listed
+                if not topic.internal
+                and not topic.name.startswith(DELAY_PREFIX)
+                and self._pattern.fullmatch(topic.name)
             }
         await self._cluster.refresh(names)
         if self._pattern is None:

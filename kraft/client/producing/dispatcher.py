@@ -181,7 +181,7 @@ class Dispatcher[L: Lane]:
         limit = self.context.options.request_size
         while lanes:
             if connection.is_crowded:
-                self._await_vacancy(connection, [each for each in lanes if not each.in_flight], now)
+                self._await_vacancy(connection, [lane for lane in lanes if not lane.in_flight], now)
                 return
             taken: list[Lane] = []
             parts: list[ProducePartition] = []
@@ -197,7 +197,7 @@ class Dispatcher[L: Lane]:
                 position += 1
             if parts:
                 self._send(Wait(connection, taken, now), parts)
-            lanes = lanes[position:] + [each for each in taken if each.may_send]
+            lanes = lanes[position:] + [lane for lane in taken if lane.may_send]
 
     def _send(self, wait: Wait, parts: list[ProducePartition]) -> None:
         context = self.context
@@ -288,7 +288,7 @@ class Dispatcher[L: Lane]:
         for lane in (lanes := held.lanes):
             lane.holder = None
         self._send_all(
-            connection, [each for each in lanes if each.may_send], asyncio.get_running_loop().time()
+            connection, [lane for lane in lanes if lane.may_send], asyncio.get_running_loop().time()
         )
 
     async def _find_leaders(self, pause: float, held: _Held) -> None:
@@ -297,10 +297,10 @@ class Dispatcher[L: Lane]:
         clock = asyncio.get_running_loop().time
         await asyncio.sleep(pause)
         cause: Cause | None = None
-        if doubting := [each for each in held.lanes if each.doubts_leader]:
+        if doubting := [lane for lane in held.lanes if lane.doubts_leader]:
             try:
-                async with asyncio.timeout_at(min(each.deadline for each in doubting)):
-                    await cluster.refresh(each.topic for each in doubting)
+                async with asyncio.timeout_at(min(lane.deadline for lane in doubting)):
+                    await cluster.refresh(lane.topic for lane in doubting)
             except CONNECTION_FAILURES as failure:
                 cause = failure
         now = clock()
@@ -346,7 +346,7 @@ class Dispatcher[L: Lane]:
         pause = self.context.options.stall_check
         self._stall_timer = None
         stalled = []
-        for wait in [each for each in self._waits if each.looked_at + pause <= now]:
+        for wait in [wait for wait in self._waits if wait.looked_at + pause <= now]:
             wait.looked_at = now
             connection = wait.connection
             lanes = _waiting(wait)
@@ -364,7 +364,7 @@ class Dispatcher[L: Lane]:
         if stalled and (self._stall_check is None or self._stall_check.done()):
             self._stall_check = self._spawn(self._check_leaders(stalled))
         if self._waits:
-            self._look_at(min(each.looked_at for each in self._waits) + pause)
+            self._look_at(min(wait.looked_at for wait in self._waits) + pause)
 
     async def _check_leaders(self, stalled: list[Wait]) -> None:
         """End the waits of the lanes that have a new leader, or whose time is over."""
@@ -373,7 +373,7 @@ class Dispatcher[L: Lane]:
         now = asyncio.get_running_loop().time()
         for wait in list(self._waits):
             if wait.looked_at > wait.began:
-                ended = [each for each in _waiting(wait) if each.has_new_leader or now > each.deadline]
+                ended = [lane for lane in _waiting(wait) if lane.has_new_leader or now > lane.deadline]
                 self._retry(ended, ErrorCode.REQUEST_TIMED_OUT)
 
 
@@ -386,11 +386,11 @@ class _Held:
 
     @property
     def lanes(self) -> list[Lane]:
-        return [each for each in self._lanes if each.holder is self.task]
+        return [lane for lane in self._lanes if lane.holder is self.task]
 
 
 def _waiting(wait: Wait) -> list[Lane]:
-    return [each for each in wait.lanes if each.holder is wait or wait in each.in_flight]
+    return [lane for lane in wait.lanes if lane.holder is wait or wait in lane.in_flight]
 
 
 async def refresh_if_possible(cluster: ClusterClient, topic: str, *more: str) -> None:

@@ -38,8 +38,8 @@ def add_partition_request(
 ) -> AddPartitionsToTxnRequest:
     """Add partitions to the transaction; needed below `transaction.version` 2."""
     topics = [
-        AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(name, [each.partition for each in run])
-        for name, run in groupby(sorted((partition, *more)), lambda each: each.topic)
+        AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(name, [added.partition for added in run])
+        for name, run in groupby(sorted((partition, *more)), lambda added: added.topic)
     ]
     return AddPartitionsToTxnRequest(
         v3_and_below_transactional_id=transactional_id,
@@ -52,7 +52,7 @@ def add_partition_request(
 def add_partition_error(response: AddPartitionsToTxnResponse) -> ErrorCode:
     """The first error. The other partitions of a refused request have OPERATION_NOT_ATTEMPTED."""
     topics = response.results_by_topic_v3_and_below
-    codes = [each.partition_error_code for topic in topics for each in topic.results_by_partition]
+    codes = [result.partition_error_code for topic in topics for result in topic.results_by_partition]
     errors = [ErrorCode.of(code) for code in codes if code]
     return min(errors, key=lambda code: code is ErrorCode.OPERATION_NOT_ATTEMPTED, default=ErrorCode.NONE)
 
@@ -83,7 +83,10 @@ def offsets_request(
         group.generation,
         group.member_id,
         group.instance_id,
-        [TxnOffset(*each, *found, texts.get(each, "")) for each, found in sorted(offsets.items())],
+        [
+            TxnOffset(*partition, *found, texts.get(partition, ""))
+            for partition, found in sorted(offsets.items())
+        ],
     )
 
 

@@ -38,7 +38,7 @@ def has_library() -> bool:
 
 def failure_of(error: Any) -> Failure | None:
     """The cause of a `GSSError`, if it needs a treatment of its own."""
-    return next((each for each in Failure if error.min_code == _FIRST_CODE + each), None)
+    return next((failure for failure in Failure if error.min_code == _FIRST_CODE + failure), None)
 
 
 def reason_of(error: Any) -> str:
@@ -47,7 +47,7 @@ def reason_of(error: Any) -> str:
     general, _, detail = str(error).partition(", Minor (")
     has_detail = detail and not detail.endswith(("Unknown error", "Success"))
     words = (detail if has_detail else general).partition("): ")[2] or str(error)
-    return "".join(each if each.isprintable() else "?" for each in words[:300]).rstrip(".")
+    return "".join(character if character.isprintable() else "?" for character in words[:300]).rstrip(".")
 
 
 def keytab_path(name: str | os.PathLike[str]) -> str:

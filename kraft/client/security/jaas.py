@@ -65,12 +65,16 @@ def format_modules(modules: Iterable[LoginModule]) -> str:
     def options_of(module: LoginModule) -> str:
         return "".join(f" {_quoted(name)}={_quoted(text)}" for name, text in module.options.items())
 
-    return " ".join(f"{each.class_name} required{options_of(each)};" for each in modules)
+    return " ".join(
+        f"{login_module.class_name} required{options_of(login_module)};" for login_module in modules
+    )
 
 
 def format_sections(sections: Mapping[str, Iterable[LoginModule]]) -> str:
     """The text that `parse_sections` reads as these sections."""
-    return "".join(f"{_quoted(name)} {{ {format_modules(each)} }};\n" for name, each in sections.items())
+    return "".join(
+        f"{_quoted(name)} {{ {format_modules(modules)} }};\n" for name, modules in sections.items()
+    )
 
 
 def _quoted(text: str) -> str:

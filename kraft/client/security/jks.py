@@ -83,7 +83,9 @@ def parse_jks(data: bytes, password: str | None) -> JavaKeyStore:
 def private_key(entry: KeyEntry, password: str) -> bytes:
     """Decrypt a key to PKCS #8 in DER. Raises ValueError."""
     fields = elements(only_element(entry.protected_key).content)
-    if len(fields) != 2 or [each.content for each in elements(fields[0].content)[:1]] != [_KEY_PROTECTOR]:
+    if len(fields) != 2 or [element.content for element in elements(fields[0].content)[:1]] != [
+        _KEY_PROTECTOR
+    ]:
         raise ValueError("the key is encrypted in an unknown way")
     secret = _encoded(password)
     body = fields[1].content

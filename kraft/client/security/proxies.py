@@ -36,7 +36,7 @@ def proxy_for(url: str, environment: Mapping[str, str]) -> Proxy | None:
     if excepted != "" and _is_among(host, "localhost,127.0.0.0/8,::1"):
         return None
     if given := java.get(f"{scheme}.proxyHost"):
-        if any(fnmatchcase(host, each) for each in (excepted or "").lower().split("|")):
+        if any(fnmatchcase(host, pattern) for pattern in (excepted or "").lower().split("|")):
             return None
         return _parsed(f"{given}:{java.get(f'{scheme}.proxyPort') or _PORTS[scheme]}", "KAFKA_OPTS")
     given = _variable(environment, f"{scheme}_proxy")
@@ -51,11 +51,11 @@ def _variable(environment: Mapping[str, str], name: str) -> str:
 
 def _is_among(host: str, listed: str) -> bool:
     """Whether a list in the form of `no_proxy` has the host, a domain of the host, or its network."""
-    for each in listed.lower().replace(",", " ").split():
+    for exception in listed.lower().replace(",", " ").split():
         with suppress(ValueError):
-            if ip_address(host) in ip_network(each, strict=False):
+            if ip_address(host) in ip_network(exception, strict=False):
                 return True
-        if each == "*" or f".{host}".endswith(f".{each.lstrip('*.').partition(':')[0]}"):
+        if exception == "*" or f".{host}".endswith(f".{exception.lstrip('*.').partition(':')[0]}"):
             return True
     return False
 

@@ -43,14 +43,16 @@ def key_store_as_pem(data: bytes, name: str, password: str | None, key_password:
         key = jks.private_key(entries[0], key_password or password or "")
     except ValueError as error:
         raise _bad_jks(name, error) from None
-    return "".join((*(_pem("CERTIFICATE", each) for each in entries[0].chain), _pem("PRIVATE KEY", key)))
+    return "".join(
+        (*(_pem("CERTIFICATE", certificate) for certificate in entries[0].chain), _pem("PRIVATE KEY", key))
+    )
 
 
 def trust_store_as_pem(data: bytes, name: str, password: str | None) -> str:
     """A file's certificates. Raises SettingsError."""
     if not data.startswith(jks.MAGIC):
         if (text := _text_of(data, name)) is not None:
-            return "".join(each for each in pem_blocks(text) if "PRIVATE KEY-----" not in each)
+            return "".join(block for block in pem_blocks(text) if "PRIVATE KEY-----" not in block)
         with warnings.catch_warnings(action="ignore"):
             return _as_pem(_read_pkcs12(data, name, password)[1])
     try:
@@ -58,7 +60,7 @@ def trust_store_as_pem(data: bytes, name: str, password: str | None) -> str:
     except ValueError as error:
         raise _bad_jks(name, error) from None
     own = [certificate for entry in store.keys for certificate in entry.chain[:1]]  # Java trusts these too
-    return "".join(_pem("CERTIFICATE", each) for each in (*store.trusted, *own))
+    return "".join(_pem("CERTIFICATE", certificate) for certificate in (*store.trusted, *own))
 
 
 def _bad_jks(name: str, error: ValueError) -> SettingsError:
@@ -105,7 +107,7 @@ def _read_pkcs12(
             advice += ". In PKCS12, the key cannot have a password of its own"
         raise SettingsError(f"cannot read {name} as PEM, PKCS12 or JKS. {advice}.") from None
     pem = b"" if key is None else key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    return pem.decode(), [each for each in (own, *others) if each is not None]
+    return pem.decode(), [certificate for certificate in (own, *others) if certificate is not None]
 
 
 def _own_chain(certificates: list[Certificate]) -> list[Certificate]:
@@ -113,17 +115,24 @@ def _own_chain(certificates: list[Certificate]) -> list[Certificate]:
     chain = certificates[:1]
     others = certificates[1:]
     while chain and (issuer := _canonical((last := chain[-1]).issuer)) != _canonical(last.subject):
-        issuers = [each for each in others if _canonical(each.subject) == issuer and each not in chain]
+        issuers = [
+            candidate
+            for candidate in others
+            if _canonical(candidate.subject) == issuer and candidate not in chain
+        ]
         if not issuers:
             break
-        chain.append(next((each for each in issuers if _has_signed(each, last)), issuers[0]))
+        chain.append(next((candidate for candidate in issuers if _has_signed(candidate, last)), issuers[0]))
     return chain
 
 
 def _canonical(name: Name) -> list[set[tuple[str, str]]]:
     """A name as Java and OpenSSL compare it: without regard to case and repeated blanks (RFC 5280)."""
     return [
-        {(each.oid.dotted_string, " ".join(str(each.value).casefold().split())) for each in part}
+        {
+            (attribute.oid.dotted_string, " ".join(str(attribute.value).casefold().split()))
+            for attribute in part
+        }
         for part in name.rdns
     ]
 
@@ -141,4 +150,4 @@ def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:
 def _as_pem(certificates: list[Certificate]) -> str:
     from cryptography.hazmat.primitives.serialization import Encoding
 
-    return b"".join(each.public_bytes(Encoding.PEM) for each in certificates).decode()
+    return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in certificates).decode()

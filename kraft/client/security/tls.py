@@ -60,7 +60,7 @@ def load_identity(context: ssl.SSLContext, pem: str, password: str | None) -> No
         once = secrets.token_hex()
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, "key")
-            path.write_bytes(b"".join(_encrypted(each, password, once) for each in blocks))
+            path.write_bytes(b"".join(_encrypted(block, password, once) for block in blocks))
             context.load_cert_chain(path, password=once)
     except ssl.SSLError, ValueError, TypeError:
         raise SettingsError(

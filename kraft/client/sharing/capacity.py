@@ -46,29 +46,29 @@ class Ask(NamedTuple):
 def allot(sources: Sequence[Source], free: int, now: float, max_wait: float) -> dict[Hashable, Ask]:
     """The fetches to send now, by session. The session that was asked longest ago comes first."""
     asks: dict[Hashable, Ask] = {}
-    ready = sorted((each for each in sources if each.is_ready), key=lambda each: each.asked_at)
-    promising = sum(each.is_promising and not each.is_held_back for each in ready)
-    is_busy = any(each.is_promising and not each.is_held_back for each in sources)
+    ready = sorted((source for source in sources if source.is_ready), key=lambda source: source.asked_at)
+    promising = sum(source.is_promising and not source.is_held_back for source in ready)
+    is_busy = any(source.is_promising and not source.is_held_back for source in sources)
     is_alone = len(sources) == 1
     is_scarce = not is_alone and free < 2 * len(sources)
-    for each in ready:
-        if each.is_held_back:
-            if each.is_interruptible and not each.is_promising:
-                asks[each.session] = Ask(0, max(max_wait, _INTERRUPTIBLE_WAIT))
+    for source in ready:
+        if source.is_held_back:
+            if source.is_interruptible and not source.is_promising:
+                asks[source.session] = Ask(0, max(max_wait, _INTERRUPTIBLE_WAIT))
             continue
-        if each.is_promising:
+        if source.is_promising:
             ask = Ask(-(-free // promising), 0.0)
             promising -= 1
-        elif each.is_interruptible:
+        elif source.is_interruptible:
             ask = Ask(free if is_alone else 1, max(max_wait, _INTERRUPTIBLE_WAIT))
-            if not is_alone and (is_scarce or is_busy or each.is_ranked):
+            if not is_alone and (is_scarce or is_busy or source.is_ranked):
                 ask = ask._replace(records=0)
-                asks[each.session] = ask
+                asks[source.session] = ask
         elif is_busy:
-            ask = Ask(int(now >= each.asked_at + SHORT_WAIT), 0.0)
+            ask = Ask(int(now >= source.asked_at + SHORT_WAIT), 0.0)
         else:
-            ask = Ask(free if is_alone else 1, SHORT_WAIT if each.holds_locks or is_scarce else max_wait)
+            ask = Ask(free if is_alone else 1, SHORT_WAIT if source.holds_locks or is_scarce else max_wait)
         if 0 < ask.records <= free:
-            asks[each.session] = ask
+            asks[source.session] = ask
             free -= ask.records
     return asks

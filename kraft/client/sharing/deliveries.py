@@ -109,7 +109,7 @@ class Acquired(NamedTuple):
 def is_quickly_read(data: bytes) -> bool:
     """Whether decoding the batches costs less than a change of threads."""
     try:
-        return len(data) <= _FEW_BYTES and not any(each.compression for _, each in headers(data))
+        return len(data) <= _FEW_BYTES and not any(header.compression for _, header in headers(data))
     except KafkaError:
         return True  # decoding ends at the same header
 

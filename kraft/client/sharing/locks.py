@@ -77,12 +77,19 @@ class Locks:
     @property
     def topics(self) -> set[str]:
         """The topics with open deliveries."""
-        return {next(iter(each.values())).partition.topic for each in self._open.values() if each}
+        return {
+            next(iter(by_offset.values())).partition.topic for by_offset in self._open.values() if by_offset
+        }
 
     @property
     def settled(self) -> list[Delivery]:
         """The deliveries whose outcome the broker has yet to confirm."""
-        return [each for known in self._open.values() for each in known.values() if each.outcome is not None]
+        return [
+            delivery
+            for known in self._open.values()
+            for delivery in known.values()
+            if delivery.outcome is not None
+        ]
 
     @property
     def unsent(self) -> list[PartitionId]:
@@ -152,20 +159,22 @@ class Locks:
         """Take the records of a fetch that has `waited` in a leader epoch. Returns their lost deliveries."""
         known = self._open.setdefault(place, {})
         self._used[place] = None
-        lost = self._lose([known[each.offset] for each in acquired.deliveries if each.offset in known])
+        lost = self._lose(
+            [known[delivery.offset] for delivery in acquired.deliveries if delivery.offset in known]
+        )
         held_until = self._held_until(now - waited, now)
         can_claim = bool(self.grace)
-        for each in acquired.deliveries:
-            each.held_until = held_until
-            each.clock = self._clock
-            each.can_claim = can_claim
-            each.lock_epoch = epoch
-            each.late_from = held_until
-            known[each.offset] = each
-            self._renewed_at[each] = now
+        for delivery in acquired.deliveries:
+            delivery.held_until = held_until
+            delivery.clock = self._clock
+            delivery.can_claim = can_claim
+            delivery.lock_epoch = epoch
+            delivery.late_from = held_until
+            known[delivery.offset] = delivery
+            self._renewed_at[delivery] = now
         if held_until < now + 2 * self._interval:
-            for each in acquired.deliveries:
-                self._queue_for(each)
+            for delivery in acquired.deliveries:
+                self._queue_for(delivery)
         for ranges, kind in ((acquired.gaps, GAP), (acquired.unreadable, Outcome.RELEASE)):
             for offsets in ranges:
                 self._queue(place, Acknowledgement(offsets[0], offsets[-1], kind))
@@ -183,10 +192,10 @@ class Locks:
             self._pauses = {place: end for place, end in self._pauses.items() if end > now}
         if now >= self.next_renewal:
             oldest = now - self._interval / 2
-            for each in [each for each, since in self._renewed_at.items() if since <= oldest]:
-                del self._renewed_at[each]
-                self._renewed_at[each] = now
-                self._queue_for(each)
+            for delivery in [delivery for delivery, since in self._renewed_at.items() if since <= oldest]:
+                del self._renewed_at[delivery]
+                self._renewed_at[delivery] = now
+                self._queue_for(delivery)
 
     def _queue_for(self, delivery: Delivery) -> None:
         """Queue the delivery's outcome, or else its renewal."""
@@ -205,7 +214,7 @@ class Locks:
         return known is not None and known.get(delivery.offset) is delivery
 
     def _deliveries_in(self, listed: list[Acknowledgement]) -> list[Delivery]:
-        return [each for _, _, _, each in listed if each is not None and self._has(each)]
+        return [delivery for _, _, _, delivery in listed if delivery is not None and self._has(delivery)]
 
     # -- requests and responses -------------------------------------------------------------------
 
@@ -218,8 +227,12 @@ class Locks:
                 if not self._repeats[place]:
                     del self._repeats[place]
             else:
-                listed = [each for _, each in sorted(self._fresh.pop(place).items())]
-            if listed := [each for each in listed if each.delivery is None or self._has(each.delivery)]:
+                listed = [delivery for _, delivery in sorted(self._fresh.pop(place).items())]
+            if listed := [
+                acknowledgement
+                for acknowledgement in listed
+                if acknowledgement.delivery is None or self._has(acknowledgement.delivery)
+            ]:
                 taken[place] = listed
             if place not in self._fresh and place not in self._repeats:
                 self._renewing.discard(place)
@@ -250,20 +263,20 @@ class Locks:
     def repeat(self, place: PartitionId, listed: list[Acknowledgement]) -> None:
         """Queue acknowledgements again. Newer acknowledgements join them, so that no renewal starves."""
         if place in self._open:
-            for each in listed:
-                is_open = each.delivery is None or self._has(each.delivery)
-                if is_open and each.first not in self._fresh.get(place, ()):
-                    self._queue(place, each)
+            for acknowledgement in listed:
+                is_open = acknowledgement.delivery is None or self._has(acknowledgement.delivery)
+                if is_open and acknowledgement.first not in self._fresh.get(place, ()):
+                    self._queue(place, acknowledgement)
 
     def refuse(self, place: PartitionId, listed: list[Acknowledgement]) -> list[Delivery]:
         """Record that some of these acknowledgements name no lock. Returns the delivery that is to blame."""
         if len(listed) == 1 or place not in self._open:
             return self._lose(self._deliveries_in(listed))
-        for each in self._deliveries_in(listed):
-            each.held_until = -math.inf
+        for delivery in self._deliveries_in(listed):
+            delivery.held_until = -math.inf
         middle = len(listed) // 2  # the later half goes first, because newer locks are more likely alive
         self._repeats.setdefault(place, []).extend((listed[:middle], listed[middle:]))
-        if any(each.kind == RENEW for each in listed):
+        if any(acknowledgement.kind == RENEW for acknowledgement in listed):
             self._renewing.add(place)
         return []
 
@@ -291,7 +304,7 @@ class Locks:
         if not self.can_claim or to.grace == 0:
             return [], self.lose([place])
         known = to._open.get(place, {})
-        lost = self._lose([each for each in self._open[place].values() if each.offset in known])
+        lost = self._lose([delivery for delivery in self._open[place].values() if delivery.offset in known])
         end = self._doubts.get(place, now + self.duration)
         moved = self._remove(place)
         to.duration = min(to.duration, self.duration)
@@ -302,12 +315,12 @@ class Locks:
     def _put_in_doubt(self, place: PartitionId, deliveries: list[Delivery], end: float) -> None:
         known = self._open.setdefault(place, {})
         now = self._clock()
-        for each in deliveries:
-            known[each.offset] = each
-            each.held_until = -math.inf
-            if each.outcome is None:
-                self._renewed_at[each] = now
-            self._queue_for(each)
+        for delivery in deliveries:
+            known[delivery.offset] = delivery
+            delivery.held_until = -math.inf
+            if delivery.outcome is None:
+                self._renewed_at[delivery] = now
+            self._queue_for(delivery)
         self._doubts[place] = end
         self._used[place] = None
 
@@ -316,42 +329,44 @@ class Locks:
         lost: list[Delivery] = []
         for place in [place for place, end in self._doubts.items() if end <= now]:
             del self._doubts[place]
-            lost += self._lose([each for each in self._open[place].values() if each.held_until <= now])
+            lost += self._lose(
+                [delivery for delivery in self._open[place].values() if delivery.held_until <= now]
+            )
         return lost
 
     def lose(self, places: Iterable[PartitionId] | None = None) -> list[Delivery]:
         """Give up all locks, or those of some partitions, and return their deliveries."""
         given_up = list(self._open if places is None else places)
-        lost = [each for place in given_up for each in self._remove(place)]
-        for each in lost:
-            each.is_lost = True
+        lost = [delivery for place in given_up for delivery in self._remove(place)]
+        for delivery in lost:
+            delivery.is_lost = True
         return lost
 
     def _remove(self, place: PartitionId) -> list[Delivery]:
         """Forget a partition, and return its deliveries."""
         deliveries = list(self._open.pop(place, {}).values())
-        for each in deliveries:
-            self._renewed_at.pop(each, None)
+        for delivery in deliveries:
+            self._renewed_at.pop(delivery, None)
         for known in (self._fresh, self._repeats, self._pauses, self._doubts):
             known.pop(place, None)
         self._renewing.discard(place)
         return deliveries
 
     def _lose(self, deliveries: list[Delivery]) -> list[Delivery]:
-        for each in deliveries:
-            each.is_lost = True
-            self._renewed_at.pop(each, None)
-            del self._open[each.partition_id][each.offset]
+        for delivery in deliveries:
+            delivery.is_lost = True
+            self._renewed_at.pop(delivery, None)
+            del self._open[delivery.partition_id][delivery.offset]
         return deliveries
 
 
 def merged(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int]]]:
     """First offset, last offset and type of each run of adjacent acknowledgements that have one type."""
     first, last, kind, _ = listed[0]
-    for each in listed[1:]:
-        if each.first != last + 1 or each.kind != kind:
+    for acknowledgement in listed[1:]:
+        if acknowledgement.first != last + 1 or acknowledgement.kind != kind:
             yield first, last, [kind]
-            first = each.first
-            kind = each.kind
-        last = each.last
+            first = acknowledgement.first
+            kind = acknowledgement.kind
+        last = acknowledgement.last
     yield first, last, [kind]

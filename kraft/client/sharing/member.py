@@ -110,7 +110,7 @@ class ShareMember:
         self.reroute()
 
     def _topics_with_locks(self) -> set[str]:
-        return {topic for each in self._sessions.values() for topic in each.locks.topics}
+        return {topic for session in self._sessions.values() for topic in session.locks.topics}
 
     def rank_of(self, topic: str) -> int:
         """The rank of a subscribed topic; 0 for any other topic."""
@@ -168,7 +168,7 @@ class ShareMember:
     def is_drained(self) -> bool:
         """Whether the member has partitions, and its latest fetches have left no record behind."""
         sessions = self._sessions.values()
-        return any(each.wanted for each in sessions) and all(each.is_drained for each in sessions)
+        return any(session.wanted for session in sessions) and all(session.is_drained for session in sessions)
 
     def settle(self, delivery: Delivery, outcome: Outcome) -> None:
         """End a delivery, also a lost delivery. Does not wait, and ignores a second outcome."""
@@ -179,8 +179,10 @@ class ShareMember:
 
     async def flush(self) -> None:
         """Wait until each delivery that is settled now is confirmed or lost."""
-        awaited = [each for session in self._sessions.values() for each in session.locks.settled]
-        while awaited := [each for each in awaited if not each.is_confirmed and not each.is_lost]:
+        awaited = [delivery for session in self._sessions.values() for delivery in session.locks.settled]
+        while awaited := [
+            delivery for delivery in awaited if not delivery.is_confirmed and not delivery.is_lost
+        ]:
             await self._next_step()
 
     async def fetch_once(self) -> None:
@@ -197,8 +199,8 @@ class ShareMember:
             self.wake()
             await self._next_step()
             is_last = bool(self.assignment) and not self._precedence.is_loading(self._loop.time())
-            for each in self._sessions.values():
-                each.expect_records()
+            for session in self._sessions.values():
+                session.expect_records()
             self.wake()
             while has_room() and not self.is_drained:
                 await self._next_step()
@@ -217,12 +219,12 @@ class ShareMember:
             return
         self._is_closing = True
         try:
-            for each in list(self._unsettled):
-                self.settle(each, Outcome.RELEASE)
+            for delivery in list(self._unsettled):
+                self.settle(delivery, Outcome.RELEASE)
             self.reroute()
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
-                    while any(each.is_open for each in self._sessions.values()):
+                    while any(session.is_open for session in self._sessions.values()):
                         await self._next_step()
             await _cancel([self._heartbeats])
             await self._membership.leave()
@@ -231,7 +233,7 @@ class ShareMember:
             for handle in (self._soon, self._timer):
                 if handle is not None:
                     handle.cancel()
-            connecting = [task for each in self._sessions.values() for task in each.tasks]
+            connecting = [task for session in self._sessions.values() for task in session.tasks]
             for session in self._sessions.values():
                 session.drop("the member has closed before the broker responded")
                 self.cluster.close_purpose(session.purpose)
@@ -256,13 +258,15 @@ class ShareMember:
         self._unsettled.update(dict.fromkeys(deliveries, session))
         self._precedence.delivered(session)
         if self._is_closing:
-            for each in deliveries:
-                self.settle(each, Outcome.GIVE_BACK)
+            for delivery in deliveries:
+                self.settle(delivery, Outcome.GIVE_BACK)
             return
-        for each in deliveries:
-            if each.headers and is_for_others(each.headers, each.partition.topic, self.options.group_id):
-                self.settle(each, Outcome.ACCEPT)
-        if own := [each for each in deliveries if each.outcome is None]:
+        for delivery in deliveries:
+            if delivery.headers and is_for_others(
+                delivery.headers, delivery.partition.topic, self.options.group_id
+            ):
+                self.settle(delivery, Outcome.ACCEPT)
+        if own := [delivery for delivery in deliveries if delivery.outcome is None]:
             self._on_records(own)
 
     def lost(self, deliveries: list[Delivery], reason: str) -> None:
@@ -294,7 +298,7 @@ class ShareMember:
 
     def claims_in(self, place: PartitionId) -> int:
         """`Locks.claims_in` of all sessions together."""
-        return sum(each.locks.claims_in(place) for each in self._sessions.values())
+        return sum(session.locks.claims_in(place) for session in self._sessions.values())
 
     # -- steps ------------------------------------------------------------------------------------
 
@@ -328,7 +332,7 @@ class ShareMember:
         if self._retired:
             self._retire(now)
         self._stepped.set()
-        moments = [each.next_event(now) for each in self._sessions.values()]
+        moments = [session.next_event(now) for session in self._sessions.values()]
         moment = min(self._routes.next_retry, self._precedence.next_event, *moments)
         if moment < self._timer_at:
             if self._timer is not None:
@@ -378,7 +382,9 @@ class ShareMember:
                 if (leader := self._routes.leader_of(place)) is not None and leader.node_id != lane.broker:
                     successor = self._session_of(Lane(lane.rank, leader.node_id))
                     moved, lost = session.locks.move(place, successor.locks, now)
-                    self._unsettled.update((each, successor) for each in moved if each.outcome is None)
+                    self._unsettled.update(
+                        (delivery, successor) for delivery in moved if delivery.outcome is None
+                    )
                     self.lost(lost, "the partition has a new leader")
 
     def _retire(self, now: float) -> None:
@@ -399,18 +405,18 @@ class ShareMember:
         if room <= 0:
             self._precedence.look_again()
         sources = self._precedence.sources(now)
-        free = max(0, room - sum(each.promised for each in sessions))
+        free = max(0, room - sum(session.promised for session in sessions))
         asks = allot(sources, free, now, self.options.max_wait)
         # Waiting fetches may tie up all room only if no other broker could use that room.
-        spare = room - sum(each.promised for each in sessions if each.is_waiting)
+        spare = room - sum(session.promised for session in sessions if session.is_waiting)
         recall = spare < 0 or (spare == 0 and len(sources) > 1)
-        for each in sessions:
+        for session in sessions:
             try:
-                each.proceed(asks.get(each), now, recall=recall)
-                if self._is_closing and each.is_open and each.is_quiet:
-                    each.end(now)
+                session.proceed(asks.get(session), now, recall=recall)
+                if self._is_closing and session.is_open and session.is_quiet:
+                    session.end(now)
             except KafkaError as error:
-                each.drop(str(error))
+                session.drop(str(error))
                 self._fail(error)
 
 

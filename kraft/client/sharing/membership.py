@@ -151,7 +151,7 @@ class ShareMembership:
         if response.assignment is not None:
             topics = response.assignment.topic_partitions
             places = (
-                PartitionId(each.topic_id, n) for each in topics if each.topic_id for n in each.partitions
+                PartitionId(topic.topic_id, n) for topic in topics if topic.topic_id for n in topic.partitions
             )
             if (assignment := tuple(sorted(places))) != self.assignment:
                 self.assignment = assignment

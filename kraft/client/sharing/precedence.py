@@ -61,7 +61,9 @@ class Precedence:
         lanes = {place: lane for lane, session in self._sessions.items() for place in session.wanted}
         ranks = {lane.rank for lane in lanes.values()}
         self._last_rank = max(ranks) if len(ranks) > 1 else None
-        self._newcomers = {place: each for place, each in self._newcomers.items() if place in assigned}
+        self._newcomers = {
+            place: newcomer for place, newcomer in self._newcomers.items() if place in assigned
+        }
         for place, lane in lanes.items():
             if self._lanes.get(place) != lane:
                 self._newcomers[place] = _Newcomer(lane.rank, now + _PATIENCE + _LOADING)
@@ -79,7 +81,7 @@ class Precedence:
 
     def is_loading(self, now: float) -> bool:
         """Whether a partition that looks empty may have records."""
-        return any(each.until > now for each in self._newcomers.values())
+        return any(newcomer.until > now for newcomer in self._newcomers.values())
 
     def delivered(self, source: ShareSession) -> None:
         """Note that a session has acquired records."""
@@ -91,27 +93,34 @@ class Precedence:
     def look_again(self, besides: ShareSession | None = None) -> None:
         """Let the sessions without a watch look for records before the last rank fetches again."""
         if self._last_rank is not None:
-            for lane, each in self._sessions.items():
-                if lane.rank < self._last_rank and not (each is besides or each.is_own or each.promised):
-                    each.expect_records()
+            for lane, session in self._sessions.items():
+                if lane.rank < self._last_rank and not (
+                    session is besides or session.is_own or session.promised
+                ):
+                    session.expect_records()
 
     def sources(self, now: float) -> list[Source]:
         """The sessions that can fetch, for `allot`."""
-        found = {lane: source for lane, each in self._sessions.items() if (source := each.source(now))}
+        found = {lane: source for lane, session in self._sessions.items() if (source := session.source(now))}
         self.next_event = math.inf
         if self._newcomers:
-            self._newcomers = {place: each for place, each in self._newcomers.items() if each.until > now}
+            self._newcomers = {
+                place: newcomer for place, newcomer in self._newcomers.items() if newcomer.until > now
+            }
         if self._last_rank is None:
             self._busy_since.clear()
             return list(found.values())
         self._busy_since = {
             lane: self._busy_since.get(lane, now) for lane, source in found.items() if not source.is_ready
         }
-        claims = [(each.rank, each.until) for each in self._newcomers.values()]
+        claims = [(newcomer.rank, newcomer.until) for newcomer in self._newcomers.values()]
         for lane, source in found.items():
             if source.is_promising if source.is_ready else not self._sessions[lane].is_drained:
                 claims.append((lane.rank, self._busy_since.get(lane, now) + _PATIENCE))
-        first, until = min((each for each in claims if each[1] > now), default=(self._last_rank, now))
+        first, until = min((claim for claim in claims if claim[1] > now), default=(self._last_rank, now))
         if first < self._last_rank:
             self.next_event = until
-        return [each._replace(is_ranked=True, is_held_back=lane.rank > first) for lane, each in found.items()]
+        return [
+            found_source._replace(is_ranked=True, is_held_back=lane.rank > first)
+            for lane, found_source in found.items()
+        ]

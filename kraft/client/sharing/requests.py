@@ -68,19 +68,19 @@ class SessionRequests:
                 topic_id,
                 [
                     partition(
-                        each.partition,
-                        [batch(*run) for run in _batches(acknowledgements.get(each, []))],
-                        *reports.get(each, _NO_REPORT),
+                        place.partition,
+                        [batch(*run) for run in _batches(acknowledgements.get(place, []))],
+                        *reports.get(place, _NO_REPORT),
                     )
-                    for each in places
+                    for place in places
                 ],
             )
             for topic_id, places in _by_topic({**added, **reports, **acknowledgements})
         ]
         forgotten = [
-            ShareFetchRequest.ForgottenTopic(topic_id, [each.partition for each in places])
+            ShareFetchRequest.ForgottenTopic(topic_id, [place.partition for place in places])
             for topic_id, places in _by_topic(
-                each for each in (() if is_same else known) if each not in wanted
+                place for place in (() if is_same else known) if place not in wanted
             )
         ]
         return ShareFetchRequest(
@@ -106,13 +106,17 @@ class SessionRequests:
             topic(
                 topic_id,
                 [
-                    partition(each.partition, [batch(*run) for run in _batches(acknowledgements[each])])
-                    for each in places
+                    partition(place.partition, [batch(*run) for run in _batches(acknowledgements[place])])
+                    for place in places
                 ],
             )
             for topic_id, places in _by_topic(acknowledgements)
         ]
-        renews = any(each.kind == RENEW for of_one in acknowledgements.values() for each in of_one)
+        renews = any(
+            acknowledgement.kind == RENEW
+            for of_one in acknowledgements.values()
+            for acknowledgement in of_one
+        )
         return ShareAcknowledgeRequest(self._group_id, self._member_id, self._next_epoch(), renews, listed)
 
     def close(self) -> ShareAcknowledgeRequest:
@@ -123,7 +127,14 @@ class SessionRequests:
 
 def _batches(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int], int, int, bool, int, str]]:
     """The fields of each AcknowledgementBatch. Only a broker that knows the tags gets them."""
-    now = next((each.delivery.clock() for each in listed if each.delivery is not None), 0.0)
+    now = next(
+        (
+            acknowledgement.delivery.clock()
+            for acknowledgement in listed
+            if acknowledgement.delivery is not None
+        ),
+        0.0,
+    )
     for (count, epoch, lock_epoch, error), alike in groupby(listed, partial(_tags_of, now)):
         for first, last, kinds in merged(list(alike)):
             if kinds[0] == Outcome.GIVE_BACK:
@@ -144,6 +155,6 @@ def _tags_of(now: float, acknowledgement: Acknowledgement) -> tuple[int, int, in
 
 def _by_topic(places: Iterable[PartitionId]) -> Iterable[tuple[UUID, list[PartitionId]]]:
     topics: dict[UUID, list[PartitionId]] = {}
-    for each in places:
-        topics.setdefault(each.topic_id, []).append(each)
+    for place in places:
+        topics.setdefault(place.topic_id, []).append(place)
     return topics.items()

@@ -45,18 +45,18 @@ class Routes:
         Of the `former` topics among them, only the leaders are followed.
         """
         self._take_names(topics)
-        places = [each for each in places if self._names.get(each.topic_id) not in former]
+        places = [place for place in places if self._names.get(place.topic_id) not in former]
         named = {
-            each: TopicPartition(topic, each.partition)
-            for each in places
-            if (topic := self._names.get(each.topic_id)) is not None
+            place: TopicPartition(topic, place.partition)
+            for place in places
+            if (topic := self._names.get(place.topic_id)) is not None
         }
         if (assignment := tuple(sorted(named.values()))) != self.assignment:
             self.assignment = assignment
             text = "share group %s assigns %s"
             self._cluster.events.log(GROUPS, logging.INFO, text, self._group_id, listed(assignment))
         self._failing = {place: backoff for place, backoff in self._failing.items() if place in named}
-        resting = {place: left for place, each in self._failing.items() if (left := each.left(now))}
+        resting = {place: left for place, backoff in self._failing.items() if (left := backoff.left(now))}
         self.next_retry = now + min(resting.values(), default=math.inf)
         led: dict[int, dict[PartitionId, TopicPartition]] = {}
         is_complete = len(named) == len(places)
@@ -73,7 +73,9 @@ class Routes:
         """All partitions of these topics that the metadata list."""
         known = [self._cluster.topics[name] for name in topics if name in self._cluster.topics]
         return [
-            PartitionId(UUID(bytes=each.topic_id), n) for each in known for n in range(len(each.partitions))
+            PartitionId(UUID(bytes=topic.topic_id), n)
+            for topic in known
+            for n in range(len(topic.partitions))
         ]
 
     def _take_names(self, topics: Sequence[str]) -> None:

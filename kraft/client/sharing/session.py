@@ -160,7 +160,11 @@ class ShareSession:
     @property
     def is_open(self) -> bool:
         """Whether the broker may know this session, or has yet to learn that tasks are finished."""
-        finishing = (each for each in self.locks.settled if each.outcome and not each.outcome.is_release)
+        finishing = (
+            delivery
+            for delivery in self.locks.settled
+            if delivery.outcome and not delivery.outcome.is_release
+        )
         return self._requests.is_open or bool(self._sent) or any(finishing)
 
     @property
@@ -173,7 +177,7 @@ class ShareSession:
         times = (self._check_at, self._resumes_at, self._waits_from, *self.locks.next_events)
         if self._handover is not None:
             times += (self._handover.retry_at, self._handover.awaited_until)
-        return min((each for each in times if each > now), default=math.inf)
+        return min((moment for moment in times if moment > now), default=math.inf)
 
     def source(self, now: float) -> Source | None:
         """The session's state for `allot`; None if the session cannot fetch."""
@@ -185,7 +189,9 @@ class ShareSession:
             not self._sent
             and not self._is_paused
             and now >= (self._resumes_at if is_promising else max(self._resumes_at, self._waits_from))
-            and not (unsent and (self.locks.has_renewals or any(each not in self.wanted for each in unsent)))
+            and not (
+                unsent and (self.locks.has_renewals or any(place not in self.wanted for place in unsent))
+            )
         )
         holds_locks = bool(self.locks.partitions)
         return Source(self, is_ready, is_promising, self.is_own, holds_locks, self._asked_at)
@@ -198,7 +204,7 @@ class ShareSession:
     def want(self, wanted: Mapping[PartitionId, TopicPartition]) -> None:
         """Replace the partitions to fetch from. The session must have got the member's locks there."""
         self._unreported = {
-            each: None for each in wanted if each in self._unreported or each not in self.wanted
+            place: None for place in wanted if place in self._unreported or place not in self.wanted
         }
         self.wanted = wanted
 
@@ -311,8 +317,8 @@ class ShareSession:
             self._connection.close()
         self._cancel_handover()
         self._close_former_connection()
-        for each in self._sent:
-            each.response.cancel()
+        for sent in self._sent:
+            sent.response.cancel()
         self._sent.clear()
         self._forget_share_session()
         self._connection = None
@@ -413,8 +419,8 @@ class ShareSession:
 
     def _read(self, result: _Fetched, name: TopicPartition, place: PartitionId) -> Acquired:
         ranges = [
-            (range(each.first_offset, each.last_offset + 1), each.delivery_count)
-            for each in result.acquired_records
+            (range(acquired.first_offset, acquired.last_offset + 1), acquired.delivery_count)
+            for acquired in result.acquired_records
         ]
         limit = self._owner.options.max_unpacked
         return read_acquired(result.records, ranges, name, place, self.broker, limit)
@@ -528,7 +534,7 @@ class ShareSession:
 
 def _by_partition(response: Any) -> dict[PartitionId, Any]:
     return {
-        PartitionId(topic.topic_id, each.partition_index): each
+        PartitionId(topic.topic_id, partition.partition_index): partition
         for topic in response.responses
-        for each in topic.partitions
+        for partition in topic.partitions
     }

@@ -87,7 +87,9 @@ _NOT_OPENED: Final = (
 def _has_wrapped_events(schema: pa.Schema) -> bool:
     """Whether a table has Debezium's events as Kafka Connect's JSON converter wraps them."""
     payloads = (column.type for column in schema if column.name == "payload")
-    return any(pa.types.is_struct(kind) and {"op", "source"} <= {it.name for it in kind} for kind in payloads)
+    return any(
+        pa.types.is_struct(kind) and {"op", "source"} <= {field.name for field in kind} for kind in payloads
+    )
 
 
 class Layout(NamedTuple):

@@ -119,13 +119,13 @@ def _column(node: inspect.Type, outer: tuple[type, ...]) -> ColumnType:
         case inspect.Metadata():
             return _column(node.type, outer)
         case inspect.UnionType():
-            members = [each for each in node.types if not isinstance(each, inspect.NoneType)]
+            members = [member for member in node.types if not isinstance(member, inspect.NoneType)]
             return _column(members[0], outer)._replace(is_optional=True) if len(members) == 1 else _TEXT
         case inspect.LiteralType():
             return _symbols(node.values, _same)
         case inspect.EnumType():
             return _symbols(
-                [each.value for each in node.cls], lambda member: getattr(member, "value", member)
+                [member.value for member in node.cls], lambda member: getattr(member, "value", member)
             )
         case inspect.CollectionType():
             is_plain = isinstance(node, inspect.ListType) and node == inspect.ListType(node.item_type)
@@ -145,7 +145,7 @@ def _column(node: inspect.Type, outer: tuple[type, ...]) -> ColumnType:
 
 def _symbols(values: Sequence[object], plain: Callable[[Any], Any]) -> ColumnType:
     for kind, arrow in ((str, pa.string()), (int, pa.int64())):
-        if all(type(each) is kind for each in values):
+        if all(type(value) is kind for value in values):
             return ColumnType(arrow, plain, arrow, partial(_among, pa.array(values, arrow)))
     return _TEXT
 
@@ -168,10 +168,10 @@ def _map(key: ColumnType, value: ColumnType) -> ColumnType:
 
 
 def _struct(fields: Sequence[inspect.Field], outer: tuple[type, ...], *, is_plain: bool) -> ColumnType:
-    columns = {each.name: _column(each.type, outer) for each in fields}
+    columns = {field.name: _column(field.type, outer) for field in fields}
     # The parser gives null for a missing field.
     may_be_null = [
-        columns[each.name].is_optional and (each.required or each.default is None) for each in fields
+        columns[field.name].is_optional and (field.required or field.default is None) for field in fields
     ]
 
     def checked(structs: pa.Array) -> pa.Array:
@@ -183,19 +183,19 @@ def _struct(fields: Sequence[inspect.Field], outer: tuple[type, ...], *, is_plai
         return pa.StructArray.from_arrays(arrays, list(columns), mask=structs.is_null())
 
     parsed = None
-    if is_plain and fields and all(each.parsed is not None for each in columns.values()):
-        parsed = pa.struct([(each.encode_name, columns[each.name].parsed) for each in fields])
+    if is_plain and fields and all(column.parsed is not None for column in columns.values()):
+        parsed = pa.struct([(field.encode_name, columns[field.name].parsed) for field in fields])
     return ColumnType(_struct_type(columns), partial(_row, columns), parsed, checked)
 
 
 def _struct_type(columns: Mapping[str, ColumnType]) -> pa.DataType:
-    return pa.struct([(name, each.arrow) for name, each in columns.items()])
+    return pa.struct([(name, column.arrow) for name, column in columns.items()])
 
 
 def _row(columns: Mapping[str, ColumnType], value: object) -> dict[str, object]:
     if isinstance(value, dict):
-        return {name: each.item(value.get(name)) for name, each in columns.items()}
-    return {name: each.item(getattr(value, name, None)) for name, each in columns.items()}
+        return {name: column.item(value.get(name)) for name, column in columns.items()}
+    return {name: column.item(getattr(value, name, None)) for name, column in columns.items()}
 
 
 def _events(classes: tuple[type, ...]) -> ColumnType:
@@ -206,9 +206,11 @@ def _events(classes: tuple[type, ...]) -> ColumnType:
     for cls in classes:
         node: Any = inspect.type_info(cls)
         fields = model_fields(cls) if hasattr(cls, "model_fields") else node.fields
-        columns[cls] = {each.name: _column(each.type, (cls,)) for each in fields}
+        columns[cls] = {field.name: _column(field.type, (cls,)) for field in fields}
         mixed |= {
-            name for name, each in columns[cls].items() if kinds.setdefault(name, each.arrow) != each.arrow
+            name
+            for name, column in columns[cls].items()
+            if kinds.setdefault(name, column.arrow) != column.arrow
         }
     for own in columns.values():
         own.update(dict.fromkeys(mixed.intersection(own), _TEXT))
@@ -222,9 +224,9 @@ def _events(classes: tuple[type, ...]) -> ColumnType:
 
 def _is_plain_class(node: Any) -> bool:
     has_code = any(
-        hasattr(node.cls, each) for each in ("__post_init__", "__attrs_attrs__", "__pydantic_fields__")
+        hasattr(node.cls, mark) for mark in ("__post_init__", "__attrs_attrs__", "__pydantic_fields__")
     )
-    has_rules = any(getattr(node, each, None) for each in ("array_like", "forbid_unknown_fields"))
+    has_rules = any(getattr(node, option, None) for option in ("array_like", "forbid_unknown_fields"))
     return not has_code and not has_rules and getattr(node, "tag", None) is None
 
 

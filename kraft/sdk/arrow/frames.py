@@ -75,20 +75,20 @@ class FrameBuilder:
         """All rows, ordered by partition. Without rows, the table has the columns that the types name."""
         for partition in list(self._waiting):
             self._convert(partition)
-        chunks = [chunk for each in sorted(self._chunks) for chunk in self._chunks[each]]
+        chunks = [chunk for partition in sorted(self._chunks) for chunk in self._chunks[partition]]
         chunks = chunks or [self._chunk(TopicPartition("", 0), [])]
         columns = {
             name: joined(
-                [each.values[name] if name in each.values else pa.nulls(each.rows) for each in chunks]
+                [chunk.values[name] if name in chunk.values else pa.nulls(chunk.rows) for chunk in chunks]
             )
-            for name in dict.fromkeys(name for each in chunks for name in each.values)
+            for name in dict.fromkeys(name for chunk in chunks for name in chunk.values)
         }
         for name in chunks[0].others:
             free = name
             while free in columns:
                 free = f"_{free}"
-            columns[free] = joined([each.others[name] for each in chunks])
-        return pa.table({name: without_empty_structs(each) for name, each in columns.items()})
+            columns[free] = joined([chunk.others[name] for chunk in chunks])
+        return pa.table({name: without_empty_structs(column) for name, column in columns.items()})
 
     def _convert(self, partition: TopicPartition) -> None:
         if not (spans := self._waiting.pop(partition).spans):
@@ -116,14 +116,14 @@ class FrameBuilder:
             "_timestamp": raw.timestamps.view(_TIMESTAMP),
         }
         if self._has_headers:
-            pairs = [list(headers) for each in decoded_columns(spans) for headers in each.headers]
+            pairs = [list(headers) for columns in decoded_columns(spans) for headers in columns.headers]
             others["_headers"] = pa.array(pairs, _HEADERS)
         return _Chunk(len(raw.offsets), self._values(raw, partition, spans), others)
 
     def _id_headers(self, spans: list[Span]) -> Iterable[RecordHeaders]:
         """Each record's headers, if a serializer may find its schema there."""
         if self._source.key_serializer._reads_id_header or self._source.value_serializer._reads_id_header:
-            return (headers for each in decoded_columns(spans) for headers in each.headers)
+            return (headers for columns in decoded_columns(spans) for headers in columns.headers)
         return repeat(())
 
     def _keys(self, raw: RawColumns, partition: TopicPartition, spans: list[Span]) -> pa.Array:
@@ -133,7 +133,7 @@ class FrameBuilder:
             return keys
         decoded = _decoded(self._source.decode_key, raw.keys, partition, raw, self._id_headers(spans))
         if self._key is None:
-            return inferred_columns([{"key": each} for each in decoded])["key"]
+            return inferred_columns([{"key": key} for key in decoded])["key"]
         return _typed("key", self._key, decoded, partition, raw)
 
     def _values(self, raw: RawColumns, partition: TopicPartition, spans: list[Span]) -> NamedArrays:

@@ -27,5 +27,7 @@ def parse_objects(stored: pa.Array, kind: pa.DataType | None, others: str = "ign
     if table.num_rows != len(stored) or not table.num_columns:
         raise NeedsDecodingError
     table.validate(full=True)  # the parser takes invalid UTF-8
-    arrays = [each.chunk(0) if each.num_chunks == 1 else each.combine_chunks() for each in table.columns]
+    arrays = [
+        column.chunk(0) if column.num_chunks == 1 else column.combine_chunks() for column in table.columns
+    ]
     return pa.StructArray.from_arrays(arrays, table.column_names)

@@ -49,10 +49,10 @@ def _parsed(serializer: Serializer[Any], column: ColumnType | None, stored: pa.A
 def _inferred(stored: pa.Array) -> pa.Array:
     """Parse untyped objects. The first object shows which text would be taken for timestamps."""
     first = parse_objects(stored.slice(0, 1), None).type
-    texts = pa.struct([(each.name, pa.string()) for each in first if pa.types.is_timestamp(each.type)])
+    texts = pa.struct([(field.name, pa.string()) for field in first if pa.types.is_timestamp(field.type)])
     objects = parse_objects(stored, texts or None, others="infer")
     if texts:  # the parser has put these fields first
-        names = list(dict.fromkeys(each.name for each in (*first, *objects.type)))
+        names = list(dict.fromkeys(field.name for field in (*first, *objects.type)))
         objects = pa.StructArray.from_arrays([objects.field(name) for name in names], names)
     if (kind := without_times(objects.type)) != objects.type:
         objects = parse_objects(stored, kind)

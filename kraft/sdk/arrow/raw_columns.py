@@ -55,7 +55,10 @@ def raw_columns(spans: Sequence[Span]) -> RawColumns:
     except _IrregularError, IndexError, KafkaError, OverflowError, pa.ArrowException:
         fields = list(zip(*decoded_columns(spans), strict=True))
     return RawColumns(
-        *(pa.array(list(chain(*each)), kind) for each, kind in zip(fields, _KINDS, strict=False))
+        *(
+            pa.array(list(chain(*field_values)), kind)
+            for field_values, kind in zip(fields, _KINDS, strict=False)
+        )
     )
 
 
@@ -90,13 +93,13 @@ def _in_bulk(spans: Sequence[Span]) -> RawColumns:
     if pc.min(spare).as_py() < 1 or not has_no_headers.equals(pc.equal(spare, _ONE)):
         raise _IrregularError
     headers = [batch.header for batch, _ in spans]
-    if any(each.log_append_time for each in headers):
+    if any(header.log_append_time for header in headers):
         time_deltas = pc.multiply(
-            time_deltas, _repeated([not each.log_append_time for each in headers], spans)
+            time_deltas, _repeated([not header.log_append_time for header in headers], spans)
         )
-    times = [each.max_timestamp if each.log_append_time else each.base_timestamp for each in headers]
+    times = [header.max_timestamp if header.log_append_time else header.base_timestamp for header in headers]
     return RawColumns(
-        pc.add(_repeated([each.base_offset for each in headers], spans), offset_deltas),
+        pc.add(_repeated([header.base_offset for header in headers], spans), offset_deltas),
         pc.add(_repeated(times, spans), time_deltas),
         _cut(payload, keys, key_ends, key_sizes),
         _cut(payload, values, value_ends, value_sizes),

@@ -28,7 +28,7 @@ def _described(value: Any) -> object:
     if hasattr(value, "model_dump"):
         return dict(value)
     if hasattr(value, "ListFields"):  # a Protobuf message
-        return {each.name: _protobuf_field(value, each) for each in value.DESCRIPTOR.fields}
+        return {field.name: _protobuf_field(value, field) for field in value.DESCRIPTOR.fields}
     if isinstance(value, Mapping):
         return dict(value)
     return list(value) if isinstance(value, Sequence) else str(value)
@@ -51,23 +51,23 @@ def inferred_array(items: Sequence[object]) -> pa.Array:
     if _have_one_type(items):
         with suppress(*UNFIT):
             return pa.array(items)
-    return pa.array([None if each is None else as_text(each) for each in items], pa.string())
+    return pa.array([None if item is None else as_text(item) for item in items], pa.string())
 
 
 def _have_one_type(items: Sequence[object]) -> bool:
     """Whether the items agree at every depth. Arrow would store True as 1.0, or a number as a date."""
     columns: list[Sequence[Any]] = [items]
     while columns:
-        present = [each for each in columns.pop() if each is not None]
-        kinds = {_ALIKE.get(each, each) for each in set(map(type, present))}
+        present = [value for value in columns.pop() if value is not None]
+        kinds = {_ALIKE.get(value_type, value_type) for value_type in set(map(type, present))}
         if len(kinds) > 1:
             return False
         if list in kinds:
-            columns.append([item for each in present for item in each])
+            columns.append([item for sequence in present for item in sequence])
         elif dict in kinds:
             fields: defaultdict[object, list[object]] = defaultdict(list)
-            for each in present:
-                for name, item in each.items():
+            for mapping in present:
+                for name, item in mapping.items():
                     fields[name].append(item)
             columns += fields.values()
     return True
@@ -75,12 +75,12 @@ def _have_one_type(items: Sequence[object]) -> bool:
 
 def joined(pieces: Sequence[pa.Array]) -> pa.ChunkedArray:
     """One column of arrays whose types may differ."""
-    if all(each.type == pieces[0].type for each in pieces):
+    if all(piece.type == pieces[0].type for piece in pieces):
         return pa.chunked_array(pieces)
     try:
-        return pa.concat_tables([pa.table({"": each}) for each in pieces], promote_options="permissive")[0]
+        return pa.concat_tables([pa.table({"": piece}) for piece in pieces], promote_options="permissive")[0]
     except UNFIT:
-        return pa.chunked_array([inferred_array([item for each in pieces for item in each.to_pylist()])])
+        return pa.chunked_array([inferred_array([item for piece in pieces for item in piece.to_pylist()])])
 
 
 def without_empty_structs(column: pa.ChunkedArray) -> pa.ChunkedArray:
@@ -88,12 +88,12 @@ def without_empty_structs(column: pa.ChunkedArray) -> pa.ChunkedArray:
     if "struct<>" not in str(column.type):
         return column
     kind = _with_maps(column.type)
-    return pa.chunked_array([pa.array(each.to_pylist(), kind) for each in column.chunks], kind)
+    return pa.chunked_array([pa.array(chunk.to_pylist(), kind) for chunk in column.chunks], kind)
 
 
 def _with_maps(kind: pa.DataType) -> pa.DataType:
     if pa.types.is_struct(kind):
-        fields = [(each.name, _with_maps(each.type)) for each in kind]
+        fields = [(field.name, _with_maps(field.type)) for field in kind]
         return pa.struct(fields) if fields else pa.map_(pa.string(), pa.string())
     if pa.types.is_map(kind):
         return pa.map_(kind.key_type, _with_maps(kind.item_type))
@@ -103,7 +103,7 @@ def _with_maps(kind: pa.DataType) -> pa.DataType:
 def without_times(kind: pa.DataType) -> pa.DataType:
     """Undo the JSON parser's guess that text is a timestamp. The guess would differ between records."""
     if pa.types.is_struct(kind):
-        return pa.struct([(each.name, without_times(each.type)) for each in kind])
+        return pa.struct([(field.name, without_times(field.type)) for field in kind])
     if pa.types.is_list(kind):
         return pa.list_(without_times(kind.value_type))
     return pa.string() if pa.types.is_timestamp(kind) else kind
@@ -112,16 +112,16 @@ def without_times(kind: pa.DataType) -> pa.DataType:
 def may_be_rounded(array: pa.Array) -> bool:
     """Whether the JSON parser may have rounded an integer: one beyond 64 bits, or one among floats."""
     return any(
-        pa.types.is_floating(each.type) and (pc.max(pc.abs(each)).as_py() or 0) >= 2**53
-        for each in leaves(array)
+        pa.types.is_floating(leaf.type) and (pc.max(pc.abs(leaf)).as_py() or 0) >= 2**53
+        for leaf in leaves(array)
     )
 
 
 def leaves(array: pa.Array) -> Iterator[pa.Array]:
     """The arrays of scalars inside structs and lists."""
     if pa.types.is_struct(array.type):
-        for each in array.flatten():
-            yield from leaves(each)
+        for child in array.flatten():
+            yield from leaves(child)
     elif pa.types.is_list(array.type):
         yield from leaves(array.values)
     else:

@@ -212,24 +212,28 @@ class ProgressCommitter:
         """Commit, unless an earlier attempt succeeded. Returns False if no offset can show its outcome."""
         if self._writer is not None:
             await self._writer.prepare()
-        ids = {each.topic: self._consumer.fetcher.topic_id(each) for each in progress.offsets}
+        ids = {partition.topic: self._consumer.fetcher.topic_id(partition) for partition in progress.offsets}
         known = self._consumer.cluster.topics
         topics = self._consumer.topics
         deleted = topics.missing + [name for name in ids if name not in topics.names]
         deleted += [name for name in ids if name in known and ids[name] not in (None, known[name].topic_id)]
-        offsets = {each: offset for each, offset in progress.offsets.items() if each.topic not in deleted}
+        offsets = {
+            partition: offset
+            for partition, offset in progress.offsets.items()
+            if partition.topic not in deleted
+        }
         if self._writer is None:
             await self._consumer.commit(offsets)
             return True
         if progress.may_be_committed:
             stored = await self._consumer.committed(offsets)
-            if {each: found.offset for each, found in stored.items()} == offsets:
+            if {partition: found.offset for partition, found in stored.items()} == offsets:
                 return not progress.output or not progress.moved.isdisjoint(offsets)
         elif progress.output:
             progress.moved = await self._moved(offsets)
         await self._writer.side_topics.fit_all(progress.output)
-        check = partial(self._check_topics, {each.topic: ids[each.topic] for each in offsets})
-        with self._writer.side_topics.restoring(each.topic for each in progress.output):
+        check = partial(self._check_topics, {partition.topic: ids[partition.topic] for partition in offsets})
+        with self._writer.side_topics.restoring(record.topic for record in progress.output):
             try:
                 await self._writer.write(progress.output, (offsets, self._consumer.group_metadata), check)
             except OutcomeUnknownError:
@@ -239,11 +243,11 @@ class ProgressCommitter:
 
     async def _moved(self, offsets: Mapping[TopicPartition, int]) -> set[TopicPartition]:
         """The partitions whose stored offset would change. After a seek back, an offset may be unchanged."""
-        if unknown := [each for each in offsets if each not in self._stored]:
+        if unknown := [partition for partition in offsets if partition not in self._stored]:
             self._stored |= {
-                each: at.offset for each, at in (await self._consumer.committed(unknown)).items()
+                partition: at.offset for partition, at in (await self._consumer.committed(unknown)).items()
             }
-        return {each for each, offset in offsets.items() if offset != self._stored.get(each)}
+        return {partition for partition, offset in offsets.items() if offset != self._stored.get(partition)}
 
     async def _check_topics(self, ids: Mapping[str, bytes | None]) -> None:
         """Fail the transaction if an input topic was recreated, since the group would skip its first records.

@@ -84,4 +84,4 @@ def is_bare(dead_letter: DecodedRecord) -> bool:
 
 def own_headers(headers: _Headers) -> HeaderList:
     """The headers without those that a dead letter or a replay adds."""
-    return [each for each in headers if not each[0].startswith((_PREFIX, QUEUE_PREFIX, ADDRESS_PREFIX))]
+    return [header for header in headers if not header[0].startswith((_PREFIX, QUEUE_PREFIX, ADDRESS_PREFIX))]

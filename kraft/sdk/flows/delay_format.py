@@ -32,8 +32,8 @@ def delay_topic(topic: str) -> str:
 
 async def with_delay_topics(runtime: ClientRuntime, topics: Sequence[str]) -> list[str]:
     """Select the topics whose delay topic exists, and is visible to this client."""
-    response = await runtime.cluster.metadata([delay_topic(each) for each in topics])
-    return [each.name.removeprefix(DELAY_PREFIX) for each in describe_topics(response)]
+    response = await runtime.cluster.metadata([delay_topic(topic) for topic in topics])
+    return [topic.name.removeprefix(DELAY_PREFIX) for topic in describe_topics(response)]
 
 
 def wrapped(record: EncodedRecord, name: bytes, due_ms: int) -> EncodedRecord:

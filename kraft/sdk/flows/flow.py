@@ -65,7 +65,9 @@ class RecordFlow[K, V]:
         """The first unfinished offset of each assigned partition."""
         handout = self._feed.handout
         known = handout.first_offsets | self._finished
-        return {each: known.get(each, position) for each, position in handout.positions().items()}
+        return {
+            partition: known.get(partition, position) for partition, position in handout.positions().items()
+        }
 
     def hand_over(self) -> None:
         """Leave the open feed to another flow. Call this only before the first record is taken."""
@@ -162,7 +164,8 @@ class RecordFlow[K, V]:
         if ends is None:
             return False
         if any(
-            self._finished.get(each, 0) < ends.get(each, 0) for each in self._feed.consumer.fetcher.partitions
+            self._finished.get(partition, 0) < ends.get(partition, 0)
+            for partition in self._feed.consumer.fetcher.partitions
         ):
             return False
         if member is None or self._committer is None:
@@ -173,7 +176,9 @@ class RecordFlow[K, V]:
         async with member.close_limit.committing():
             with explained():
                 stored = await member.consumer.committed(ends)
-        return all(end <= (stored[each].offset if each in stored else 0) for each, end in ends.items())
+        return all(
+            end <= (stored[partition].offset if partition in stored else 0) for partition, end in ends.items()
+        )
 
     async def _stop_work(self, partitions: Partitions, *, orderly: bool) -> None:
         """End the work on records of these partitions, in a subclass that works in the background."""

@@ -277,7 +277,7 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         if attempt.span is not None:
             attempt.span.enter()
         originals = attempt.subject if isinstance(attempt.subject, list) else [attempt.subject]
-        attempt.records = [decoded_copy(each, attempt.job.attempts) for each in originals]
+        attempt.records = [decoded_copy(record, attempt.job.attempts) for record in originals]
         attempt.argument = self._argument(attempt)
         if inspect.isawaitable(result := self._handler(attempt.argument)):
             result = await with_usable_connections(result)
@@ -296,7 +296,9 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         is_cancelled = self._owner is not None and self._owner.cancelling() > self._cancellations
         if error is None and is_cancelled and task.cancelling():  # the handler has caught its cancellation
             error = asyncio.CancelledError()
-        rejected = [(each, each._rejection) for each in attempt.records if each._rejection is not None]
+        rejected = [
+            (record, record._rejection) for record in attempt.records if record._rejection is not None
+        ]
         if attempt.span is not None:
             attempt.span.end(rejected[0][1] if rejected and error is None else error)
         if error is not None and (is_cancelled or isinstance(error, KeyboardInterrupt | SystemExit)):
@@ -395,7 +397,9 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
 
     async def _cancel_dropped(self) -> None:
         """End the attempts of dropped records. A thread cannot be cancelled, and may use up its timeout."""
-        dropped = {task: each for task, each in self._running.items() if not self._queues.holds(each.job)}
+        dropped = {
+            task: attempt for task, attempt in self._running.items() if not self._queues.holds(attempt.job)
+        }
         for task in dropped:
             task.cancel()
         if awaited := [task for task, attempt in dropped.items() if not attempt.is_stuck]:
@@ -419,8 +423,8 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
         queues.wind_down(partitions)
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline):
-                while any(each in queues for each in partitions) and (
-                    any(not each.is_stuck for each in self._running.values())
+                while any(partition in queues for partition in partitions) and (
+                    any(not attempt.is_stuck for attempt in self._running.values())
                     or (self._failure is None and queues.next_retry < deadline)
                 ):
                     self._changed.clear()

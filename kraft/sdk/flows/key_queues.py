@@ -75,8 +75,8 @@ class KeyQueues[R, L]:
     @property
     def full(self) -> set[TopicPartition]:
         """The partitions that have used up their share of the capacity."""
-        self._occupied = {each: window for each, window in self._occupied.items() if window.size}
-        return {each for each, window in self._occupied.items() if self._fills_share(window.size)}
+        self._occupied = {partition: window for partition, window in self._occupied.items() if window.size}
+        return {partition for partition, window in self._occupied.items() if self._fills_share(window.size)}
 
     def _fills_share(self, size: int) -> bool:
         return size * len(self._windows) >= self._capacity
@@ -145,7 +145,7 @@ class KeyQueues[R, L]:
         batch = list(itertools.islice(window.by_key[job.key], job.batch_size or most))
         job.batch_size = len(batch)
         window.started_end = max(window.started_end, batch[-1].offset + 1)
-        return [each.record for each in batch]
+        return [batched_job.record for batched_job in batch]
 
     def halve(self, job: KeyedJob[R]) -> None:
         """Let a started batch of several records run again as two batches, which inherit its attempts."""
@@ -208,13 +208,13 @@ class KeyQueues[R, L]:
 
         Once the remaining records have finished, the committed offset covers every handled record.
         """
-        for window in (self._windows[each] for each in partitions if each in self._windows):
+        for window in (self._windows[partition] for partition in partitions if partition in self._windows):
             while window.unfinished and next(reversed(window.unfinished)) >= window.started_end:
                 window.end, job = window.unfinished.popitem()
                 window.size -= job.size
                 if job.key is not None:
                     window.by_key[job.key].pop()
-            window.ready = sorted(each for each in window.ready if each in window.unfinished)
+            window.ready = sorted(offset for offset in window.ready if offset in window.unfinished)
 
     def drop(self, partitions: Collection[TopicPartition]) -> None:
         """Forget the records and outputs of the partitions."""
@@ -222,5 +222,5 @@ class KeyQueues[R, L]:
             self._windows.pop(partition, None)
             self._occupied.pop(partition, None)
         kept = set(self._windows.values())
-        self._line = deque(each for each in self._line if each in kept)
-        self._retries = sorted(each for each in self._retries if self.holds(each[-1]))
+        self._line = deque(window for window in self._line if window in kept)
+        self._retries = sorted(retry for retry in self._retries if self.holds(retry[-1]))

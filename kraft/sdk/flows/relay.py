@@ -227,9 +227,10 @@ class _Term:
         lookup = self._runtime.lookup
         await lookup.partition_count(self._topic)
         try:
-            await lookup.partition_count(self._topic, max(each.record.partition or 0 for each in due))
+            await lookup.partition_count(self._topic, max(delayed.record.partition or 0 for delayed in due))
             await self.writer.write(
-                [each.record for each in due] + [tombstone(self._topic, each.name) for each in due]
+                [delayed.record for delayed in due]
+                + [tombstone(self._topic, delayed.name) for delayed in due]
             )
         except KafkaError as error:
             is_refusal = error.code in _REFUSALS or isinstance(error, UnknownTopicError)
@@ -300,15 +301,15 @@ class DelayRelays:
         denied_until: dict[str, float] = {}
         while True:
             denied_until = {name: until for name, until in denied_until.items() if until > now()}
-            unserved = [delay_topic(each) for each in topics() if not self.serves(each)]
-            if names := [each for each in unserved if each not in denied_until]:
+            unserved = [delay_topic(topic) for topic in topics() if not self.serves(topic)]
+            if names := [topic for topic in unserved if topic not in denied_until]:
                 with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
                     response = await self._runtime.cluster.metadata(names)
                     for found in describe_topics(response):
                         self.start(found.name.removeprefix(DELAY_PREFIX))
-                    for each in response.topics:
-                        if each.name and each.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                            denied_until[each.name] = now() + _DENIED_PAUSE
+                    for topic in response.topics:
+                        if topic.name and topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                            denied_until[topic.name] = now() + _DENIED_PAUSE
             await asyncio.sleep(_LOOKUP_INTERVAL)
 
     async def _relay(self, topic: str) -> None:

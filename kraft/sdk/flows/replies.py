@@ -85,7 +85,7 @@ class PendingRequests:
             self._listeners[topic] = listener
         await listener.wait(listener.is_listening)
         name = uuid.uuid4().bytes
-        own = [each for each in record.headers or () if each[0] not in (_CORRELATION_ID, _REPLY_TOPIC)]
+        own = [header for header in record.headers or () if header[0] not in (_CORRELATION_ID, _REPLY_TOPIC)]
         headers = [*own, (_CORRELATION_ID, name), (_REPLY_TOPIC, topic.encode())]
         waiter = asyncio.Future[ConsumerRecord[bytes, bytes]]()
         listener.waiters[name] = waiter
@@ -97,7 +97,7 @@ class PendingRequests:
         return waiter.result()
 
     async def _close(self) -> None:
-        tasks = [each.task for each in self._listeners.values()]
+        tasks = [listener.task for listener in self._listeners.values()]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

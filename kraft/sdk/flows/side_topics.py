@@ -51,7 +51,8 @@ def size_of(records: EncodedRecord | EncodedChunk) -> int:
         value = records.value
     else:
         key, value = (
-            max(filter(None, each or ()), key=len, default=None) for each in (records.keys, records.values)
+            max(filter(None, column or ()), key=len, default=None)
+            for column in (records.keys, records.values)
         )
     return _WRAPPING + record_size(key, value) + headers_size(records.headers or [])
 
@@ -151,10 +152,10 @@ class SideTopics:
     async def fit_all(self, records: Iterable[EncodedRecord]) -> None:
         """Run `fit` for those records that go to a side topic."""
         if self._served:
-            for each in records:
-                if each.topic in self._served:
-                    served, extra_bytes = self._served[each.topic]
-                    await self.fit(each.topic, served, size_of(each), extra_bytes=extra_bytes)
+            for record in records:
+                if record.topic in self._served:
+                    served, extra_bytes = self._served[record.topic]
+                    await self.fit(record.topic, served, size_of(record), extra_bytes=extra_bytes)
 
     async def await_fitting(self, name: str) -> None:
         """Wait a short time for the end of the topic's `fit_soon`, if one is under way."""
@@ -194,9 +195,9 @@ class SideTopics:
                     _log.info("cannot create %s again: %s", name, error)
 
     async def _close(self) -> None:
-        tasks = [each for each in (self._task, *self._fittings.values()) if each is not None]
-        for each in tasks:
-            each.cancel()
+        tasks = [task for task in (self._task, *self._fittings.values()) if task is not None]
+        for task in tasks:
+            task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
@@ -234,7 +235,9 @@ async def _create(
             admin.create_topic, name, partitions=count if config is None else 1, replication_factor=replicas
         )
         try:
-            accepted = await create_with_fallbacks(name, lambda each: create(configs=each), wanted, fallbacks)
+            accepted = await create_with_fallbacks(
+                name, lambda configs: create(configs=configs), wanted, fallbacks
+            )
             if _MIN_ISR in wanted.keys() - accepted.keys():
                 text = "the cluster has refused %s=%s for topic %s, which has the cluster's default instead"
                 _log.info(text, _MIN_ISR, wanted[_MIN_ISR], name)

@@ -80,7 +80,7 @@ class Timetable[R]:
     def take(self, now_ms: int, limit: int, most_bytes: float = math.inf) -> list[R]:
         """Remove and return up to `limit` due records, the earliest first. Stops after `most_bytes`."""
         due = self._entries[: min(limit, bisect.bisect_left(self._entries, (now_ms + 1.0, 0), key=_rank))]
-        del due[bisect.bisect_left(list(accumulate(each.size for each in due)), most_bytes) + 1 :]
+        del due[bisect.bisect_left(list(accumulate(entry.size for entry in due)), most_bytes) + 1 :]
         for entry in due:
             self.remove(entry.name)
         return [entry.record for entry in due]

@@ -35,14 +35,14 @@ async def _ends(
 ) -> dict[TopicPartition, int]:
     cluster = runtime.cluster
     lookup = OffsetLookup(cluster, cluster.options.request_timeout, committed_only=committed_only)
-    return {each: end.offset for each, end in (await lookup.by_time(partitions, LATEST)).items()}
+    return {partition: end.offset for partition, end in (await lookup.by_time(partitions, LATEST)).items()}
 
 
 async def _await_stable(runtime: ClientRuntime, ends: Mapping[TopicPartition, int]) -> None:
     """Wait until the transactions before these offsets have ended."""
     while True:
         stable = await _ends(runtime, list(ends), committed_only=True)
-        if all(stable[each] >= end for each, end in ends.items()):
+        if all(stable[partition] >= end for partition, end in ends.items()):
             return
         await asyncio.sleep(_CHECK_INTERVAL)
 

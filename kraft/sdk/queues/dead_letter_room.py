@@ -15,6 +15,6 @@ def make_room(runtime: ClientRuntime, dead_letter: str | None, deliveries: Seque
     The broker keeps a dead letter that is too large, and writes the dead letter when the limit has risen.
     """
     if dead_letter is not None and deliveries:
-        task = max(deliveries, key=lambda each: len(each.value or b""))
+        task = max(deliveries, key=lambda delivery: len(delivery.value or b""))
         size = record_size(task.key, task.value) + headers_size(list(task.headers))
         runtime.part(SideTopics).fit_soon(dead_letter, task.partition.topic, size, extra_bytes=REASON_BYTES)

@@ -31,7 +31,9 @@ async def find_ends(runtime: ClientRuntime, topic: str) -> dict[int, int]:
             ends = await lookup.by_time(partitions, LATEST)
             starts = await lookup.by_time(partitions, EARLIEST)
     return {
-        each.partition: ends[each].offset for each in partitions if ends[each].offset > starts[each].offset
+        partition.partition: ends[partition].offset
+        for partition in partitions
+        if ends[partition].offset > starts[partition].offset
     }
 
 
@@ -58,10 +60,16 @@ async def await_ends(member: ShareMember, topic: str, ends: dict[int, int], *, s
                 if not may_read_again(error.code):
                     raise
                 continue
-            for each in (each for found in response.groups[0].topics for each in found.partitions):
-                has_passed = each.start_offset >= ends.get(each.partition_index, 0) or each.lag == 0
-                if not each.error_code and (has_passed if each.start_offset >= 0 else may_lack_start):
-                    ends.pop(each.partition_index, None)
+            for partition in (
+                partition for found in response.groups[0].topics for partition in found.partitions
+            ):
+                has_passed = (
+                    partition.start_offset >= ends.get(partition.partition_index, 0) or partition.lag == 0
+                )
+                if not partition.error_code and (
+                    has_passed if partition.start_offset >= 0 else may_lack_start
+                ):
+                    ends.pop(partition.partition_index, None)
 
 
 def _error(response: DescribeShareGroupOffsetsResponse) -> ErrorCode:

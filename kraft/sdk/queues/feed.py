@@ -63,8 +63,8 @@ class TaskFeed[K, V]:
         self._topics = QueueTopics(topics, is_strict=options.get("order") == "strict")
         runtime = topics[0].runtime
         self.runtime = runtime
-        for each in topics:
-            self.settings = queue_settings(runtime.settings, each.name, name, options)
+        for topic in topics:
+            self.settings = queue_settings(runtime.settings, topic.name, name, options)
         self.name = name
         self.topic_names = self._topics.given
         self.group = GroupSettings()
@@ -189,7 +189,9 @@ class TaskFeed[K, V]:
             level = await member.share_version()
             self.group = await configure_group(runtime, topic, self.name, self._options, level)
         known = runtime.cluster.topics
-        partitions = sum(len(known[each].partitions) for each in self.topic_names if each in known)
+        partitions = sum(
+            len(known[topic_name].partitions) for topic_name in self.topic_names if topic_name in known
+        )
         # An assignment may lack the most urgent topic altogether.
         takes_all = self._topics.is_ranked or (
             partitions <= _MOST_SHARED_PARTITIONS and await member.is_on_kraft_node()
@@ -242,9 +244,9 @@ class TaskFeed[K, V]:
             await await_due(self.runtime, topics, cleanup_timeout(self.settings))
         known = self.runtime.cluster.topics  # a priority topic may have been deleted
         ends = {
-            each: await find_ends(self.runtime, each)
-            for each in topics
-            if each in self.topic_names or each in known
+            topic: await find_ends(self.runtime, topic)
+            for topic in topics
+            if topic in self.topic_names or topic in known
         }
 
         async def watch() -> None:
@@ -284,13 +286,17 @@ class TaskFeed[K, V]:
             self._release_waiting()
 
     def _note_loss(self, deliveries: list[Delivery], reason: str) -> None:
-        self.lost_outcomes += sum(each.outcome in (Outcome.ACCEPT, Outcome.REJECT) for each in deliveries)
-        if lost := [each for each in deliveries if each.outcome is None or not each.outcome.is_release]:
+        self.lost_outcomes += sum(
+            delivery.outcome in (Outcome.ACCEPT, Outcome.REJECT) for delivery in deliveries
+        )
+        if lost := [
+            delivery for delivery in deliveries if delivery.outcome is None or not delivery.outcome.is_release
+        ]:
             more = f" and {len(lost) - 1} more" if len(lost) > 1 else ""
             text = "queue %s has lost the task of %s-%d at offset %d%s, which may run again: %s"
             _log.warning(text, self.name, *lost[0].partition, lost[0].offset, more, reason)
             if self.observer is not None:
-                self.observer.lost_locks([each.partition for each in lost])
+                self.observer.lost_locks([delivery.partition for delivery in lost])
 
     async def take(self, most: int) -> list[QueueTask[K, V]]:
         """Wait for up to `most` tasks; an empty list means the end. A cancellation loses no task.
@@ -319,7 +325,7 @@ class TaskFeed[K, V]:
         backoff = Backoff(RESTARTS)
         while not self.stopped.is_set():
             try:
-                for topic in dict.fromkeys(each.partition.topic for each in deliveries):
+                for topic in dict.fromkeys(delivery.partition.topic for delivery in deliveries):
                     await self._topics.types[topic].prepare_records(partial(_stored_parts, deliveries, topic))
             except KafkaError as error:
                 self._registry_outage.failed(error)
@@ -413,10 +419,10 @@ class TaskFeed[K, V]:
     def _release_waiting(self) -> None:
         unbegun = self._arrived
         self._arrived = deque()
-        for each in unbegun:
-            self._settle(each, Outcome.GIVE_BACK)
-        for each in list(self._backing_off):
-            self._settle(each, Outcome.RELEASE)
+        for delivery in unbegun:
+            self._settle(delivery, Outcome.GIVE_BACK)
+        for delivery in list(self._backing_off):
+            self._settle(delivery, Outcome.RELEASE)
 
     async def close(self, *, failing: bool) -> None:
         """Release the tasks without an outcome, and leave the group. A second call waits for the first."""
@@ -441,4 +447,8 @@ async def cancel(task: asyncio.Task[Any]) -> None:
 
 
 def _stored_parts(deliveries: list[Delivery], topic: str) -> Iterator[StoredParts]:
-    return ((each.key, each.value, each.headers) for each in deliveries if each.partition.topic == topic)
+    return (
+        (delivery.key, delivery.value, delivery.headers)
+        for delivery in deliveries
+        if delivery.partition.topic == topic
+    )

@@ -74,8 +74,8 @@ async def configure_group(
     values: dict[str, str] = {}
     try:
         described = await describe_configs(cluster, GROUP, group)
-        values = {each.name: each.value or "" for each in described}
-        own = {each.name for each in described if each.config_source == _OWN_VALUE}
+        values = {config.name: config.value or "" for config in described}
+        own = {config.name for config in described if config.config_source == _OWN_VALUE}
         if not options.get("configure", True):
             _report_unprepared(group, values, own)
         else:
@@ -246,7 +246,7 @@ async def _dead_letter_prefix(cluster: ClusterClient) -> str | None:
         with suppress(KafkaError, *CONNECTION_FAILURES):
             request = describing(BROKER, str(broker), [_PREFIX])
             response = await cluster.call(broker, ApiKey.DESCRIBE_CONFIGS, request, SILENT_BROKER)
-            return next((each.value or "" for each in response.results[0].configs), None)
+            return next((config.value or "" for config in response.results[0].configs), None)
     return None
 
 
@@ -258,7 +258,7 @@ async def _prepare_topic(runtime: ClientRuntime, name: str, served: str) -> None
     try:
         described = await describe_configs(runtime.cluster, TOPIC, name, [_ENABLED])
         needed = "ALTER_CONFIGS"
-        if [each.value for each in described] != ["true"]:
+        if [entry.value for entry in described] != ["true"]:
             await alter_configs(runtime.cluster, TOPIC, name, {_ENABLED: "true"})
     except KafkaError as error:
         if error.code not in DENIED:

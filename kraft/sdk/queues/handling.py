@@ -233,7 +233,7 @@ class TaskHandling[K, V]:
     async def _await_running(self, timeout: float) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                while any(not each.is_stuck for each in self._running.values()):
+                while any(not attempt.is_stuck for attempt in self._running.values()):
                     self._feed.changed.clear()
                     await self._feed.changed.wait()
 

@@ -70,7 +70,9 @@ def queue_settings(of_client: ClientSettings, topic: str, name: str, options: Qu
     if unknown := sorted(options.keys() - QueueOptions.__annotations__.keys()):
         known = ", ".join(QueueOptions.__annotations__)
         raise UsageError(f"queue() has no keyword {unknown[0]}. Its keywords are {known}.")
-    if not options.get("configure", True) and (given := [each for each in _OF_GROUP if each in options]):
+    if not options.get("configure", True) and (
+        given := [option for option in _OF_GROUP if option in options]
+    ):
         raise UsageError(f"{given[0]}= is a setting of the group. Leave out either that or configure=False.")
     if (start := options.get("start", "earliest")) not in ("earliest", "latest"):
         seconds("start", start)
@@ -89,7 +91,7 @@ def queue_settings(of_client: ClientSettings, topic: str, name: str, options: Qu
         raise UsageError(f'order={order!r} is wrong. Pass "in_turn" or "strict".')
     if not isinstance(priorities := options.get("priorities", ()), Collection):
         raise UsageError(f"priorities={priorities!r} is wrong. Pass a list of ints from -9 to 9.")
-    for each in priorities:
-        checked_priority(each)
+    for priority in priorities:
+        checked_priority(priority)
     overrides = {key: value for key, value in options.items() if key in ConsumerSettings.__annotations__}
     return with_overrides(of_client, overrides)

@@ -66,6 +66,6 @@ class PreparedTopics:
         """End the set-ups that are under way."""
         self._is_closed = True
         if renewals := list(self._renewals.values()):
-            for each in renewals:
-                each.cancel()
+            for renewal in renewals:
+                renewal.cancel()
             await asyncio.wait(renewals)

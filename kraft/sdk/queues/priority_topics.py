@@ -39,8 +39,8 @@ def checked_priority(priority: int) -> int:
 @lru_cache(1024)
 def _names_of(topic: str) -> tuple[str, ...]:
     """The names that the topic's priority topics can have, highest priority first."""
-    names = (priority_topic(topic, each) for each in reversed(PRIORITIES) if each)
-    return () if split_priority(topic)[1] else tuple(each for each in names if len(each) <= _LONGEST_NAME)
+    names = (priority_topic(topic, priority) for priority in reversed(PRIORITIES) if priority)
+    return () if split_priority(topic)[1] else tuple(name for name in names if len(name) <= _LONGEST_NAME)
 
 
 class _Watches:
@@ -75,7 +75,7 @@ async def _look_up(runtime: ClientRuntime, names: list[str]) -> dict[str, int]:
     if not names:
         return {}
     response = await _retried(runtime, partial(runtime.cluster.metadata, names))
-    return {each.name: each.error_code for each in response.topics if each.name}
+    return {topic.name: topic.error_code for topic in response.topics if topic.name}
 
 
 async def _retried[T](runtime: ClientRuntime, ask: Callable[[], Awaitable[T]]) -> T:
@@ -140,7 +140,7 @@ class PriorityWatch:
         denied = self._denied_until
         names = dict.fromkeys(name for topic in self._topics() for name in _names_of(topic))
         self._reported = {
-            each for each in self._reported if each in names and each in self._runtime.cluster.topics
+            name for name in self._reported if name in names and name in self._runtime.cluster.topics
         }
         denied = {name: denied[name] for name in names if name in denied}
         self._denied_until = denied
@@ -163,7 +163,7 @@ class PriorityWatch:
     async def _keep_looking(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
-            names = sum(len(_names_of(each)) for each in self._topics())
+            names = sum(len(_names_of(topic)) for topic in self._topics())
             await self._bell.wait(clock() + max(_LOOKUP_INTERVAL, names / _NAMES_PER_SECOND))
             try:
                 with explained():

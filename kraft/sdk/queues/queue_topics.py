@@ -11,10 +11,10 @@ class QueueTopics[K, V]:
     """With `is_strict`, the topics of one priority are served in the order of `topics`."""
 
     def __init__(self, topics: Sequence[TypedTopic[K, V]], *, is_strict: bool) -> None:
-        self.given = tuple(each.name for each in topics)
+        self.given = tuple(topic.name for topic in topics)
         if not topics or len(set(self.given)) < len(topics):
             raise UsageError(f"queue() got the topics {list(self.given)}. Pass one or more, each once.")
-        self.types = {each.name: each for each in topics}
+        self.types = {topic.name: topic for topic in topics}
         """The types of each known topic. A priority topic has the types of its topic."""
         self._places = {name: place if is_strict else 0 for place, name in enumerate(self.given)}
         self.ranks = {name: rank(split_priority(name)[1], place) for name, place in self._places.items()}

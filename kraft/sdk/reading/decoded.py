@@ -58,13 +58,13 @@ def declared_types[K, V](source: TypedTopic[K, V] | DecodedTopic[K, V]) -> tuple
 def _portable(kind: object) -> object:
     """The type without annotations, if all its members are classes that pickle finds by their names."""
     members = union_members(kind)
-    for each in members:
-        if each not in (bytes, str, int) and not has_fields(each):
+    for member in members:
+        if member not in (bytes, str, int) and not has_fields(member):
             return None
-        found: object = sys.modules.get(each.__module__)
-        for name in each.__qualname__.split("."):
+        found: object = sys.modules.get(member.__module__)
+        for name in member.__qualname__.split("."):
             found = getattr(found, name, None)
-        if found is not each:
+        if found is not member:
             return None
     return reduce(or_, members)
 

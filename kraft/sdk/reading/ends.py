@@ -40,7 +40,9 @@ class EndOffsets[K, V]:
         renewed = await self._ask(recreated) if recreated else {}
         kept = set(topics.names).difference(topics.missing, recreated)
         if not kept.issuperset(ids):
-            self.offsets = {each: end for each, end in ends.items() if each.topic in kept} | renewed
+            self.offsets = {
+                partition: end for partition, end in ends.items() if partition.topic in kept
+            } | renewed
         return self.offsets
 
     async def _ask(self, names: Sequence[str]) -> dict[TopicPartition, int]:
@@ -56,17 +58,21 @@ class EndOffsets[K, V]:
             async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
                 found = await self._feed.consumer.fetcher.lookup.by_time(partitions, LATEST)
         self._topic_ids |= ids
-        return {partition: each.offset for partition, each in found.items()}
+        return {partition: end.offset for partition, end in found.items()}
 
     def reached(self) -> set[TopicPartition]:
         """The assigned partitions that need no further fetch."""
         positions = self._feed.consumer.fetcher.positions
-        return {each for each, at in positions.items() if at >= self.offsets.get(each, 0)}
+        return {partition for partition, at in positions.items() if at >= self.offsets.get(partition, 0)}
 
     def behind(self) -> dict[TopicPartition, int]:
         """The position of each partition that the application has not read to its end; 0 if unknown."""
         positions = self._feed.handout.positions()
-        return {each: at for each, end in self.offsets.items() if (at := positions.get(each, 0)) < end}
+        return {
+            partition: at
+            for partition, end in self.offsets.items()
+            if (at := positions.get(partition, 0)) < end
+        }
 
     async def while_advancing[T](self, wait: Callable[[], Awaitable[T]]) -> T:
         """Await `wait`. Raises UnreachableError if no partition nears its end within the request timeout."""
@@ -130,7 +136,7 @@ class FeedUntilEnd[K, V]:
         if member.on_assigned and not member.consumer.has_joined:  # the callback may seek
             await self._feed.fill(CHECK_INTERVAL, 0)
             return False
-        if any(each in behind for each in assigned):
+        if any(partition in behind for partition in assigned):
             return False
         # Members that commit after their loops would wait for each other.
         commits_later = not member.auto_commit or self._feed.handout.has_unconfirmed
@@ -141,4 +147,7 @@ class FeedUntilEnd[K, V]:
                 await member.commit()
         with explained():
             stored = await member.consumer.committed(behind)
-        return all(each in stored and stored[each].offset >= self.ends.offsets[each] for each in behind)
+        return all(
+            partition in stored and stored[partition].offset >= self.ends.offsets[partition]
+            for partition in behind
+        )

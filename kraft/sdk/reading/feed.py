@@ -319,7 +319,7 @@ class RecordFeed[K, V]:
         except RegistryOutageError as error:
             if not self.runs_unattended:
                 raise
-            self.handout.put_back({each.partition for each in self.handout.waiting})
+            self.handout.put_back({fetched.partition for fetched in self.handout.waiting})
             await self._schema_wait.pause(error)
         else:
             self._schema_wait.end()

@@ -66,7 +66,7 @@ class Handout[K, V]:
         With `repeats`, the records of a failed holder are read again.
         """
         self.in_hand.pop(holder, None)
-        for ended in [each for each in self.in_hand if not is_running(each)]:
+        for ended in [other_holder for other_holder in self.in_hand if not is_running(other_holder)]:
             held = self.in_hand.pop(ended)
             if repeats and (failure := failure_of(ended)):
                 self.read_again(held, failure)
@@ -94,9 +94,13 @@ class Handout[K, V]:
 
     def finish_before(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Count the records before these offsets as handled, whoever holds the records."""
-        self.job.starts |= {each: offsets[each] for each in self.job.starts if each in offsets}
+        self.job.starts |= {
+            partition: offsets[partition] for partition in self.job.starts if partition in offsets
+        }
         for holder, held in list(self.in_hand.items()):
-            if kept := [each for each in held if _last_offset(each) >= offsets.get(each.topic_partition, 0)]:
+            if kept := [
+                record for record in held if _last_offset(record) >= offsets.get(record.topic_partition, 0)
+            ]:
                 self.in_hand[holder] = kept
             else:
                 del self.in_hand[holder]
@@ -114,14 +118,16 @@ class Handout[K, V]:
     def seek(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Continue at these offsets, also if an ended holder has left records of these partitions."""
         self.discard(offsets)
-        self._take_away(offsets, [each for each in self.in_hand if not is_running(each)])
+        self._take_away(offsets, [holder for holder in self.in_hand if not is_running(holder)])
         for partition in self._fetcher.partitions:
             if partition in offsets:
                 self._fetcher.seek(partition, offsets[partition])
 
     def _take_away(self, partitions: Collection[TopicPartition], holders: Sequence[RecordHolder]) -> None:
         for holder in holders:
-            if kept := [each for each in self.in_hand.pop(holder) if each.topic_partition not in partitions]:
+            if kept := [
+                record for record in self.in_hand.pop(holder) if record.topic_partition not in partitions
+            ]:
                 self.in_hand[holder] = kept
 
     def positions(self) -> dict[TopicPartition, int]:
@@ -132,10 +138,10 @@ class Handout[K, V]:
         """The `positions` that may have changed since the last call. `busy` partitions are kept for later."""
         moved = self._fetcher.moved
         unread = list(self._not_handed_out())
-        free = [each for each in moved if each not in busy]
+        free = [partition for partition in moved if partition not in busy]
         if not unread:
-            for each in free:
-                del moved[each]
+            for partition in free:
+                del moved[partition]
         return _lowered(self._fetcher.positions_of(free), unread)
 
     def handled(self) -> dict[TopicPartition, int]:
@@ -153,8 +159,8 @@ class Handout[K, V]:
 
     def discard(self, partitions: Collection[TopicPartition]) -> None:
         """Forget the partitions' records that were not handed out."""
-        self.waiting = deque(each for each in self.waiting if each.partition not in partitions)
-        self.ready = deque(each for each in self.ready if each.topic_partition not in partitions)
+        self.waiting = deque(fetched for fetched in self.waiting if fetched.partition not in partitions)
+        self.ready = deque(record for record in self.ready if record.topic_partition not in partitions)
 
     def put_back(self, partitions: Collection[TopicPartition]) -> None:
         """Rewind the fetcher to each partition's first record that was not handed out."""
@@ -222,7 +228,7 @@ class Handout[K, V]:
 
     def _not_handed_out(self) -> Iterable[tuple[TopicPartition, int]]:
         yield from _starts(self.ready)
-        yield from ((each.partition, _records(each).offset(0)) for each in self.waiting)
+        yield from ((fetched.partition, _records(fetched).offset(0)) for fetched in self.waiting)
 
 
 def _records(fetched: Fetched) -> LazyRecords:
@@ -236,7 +242,7 @@ def _last_offset[K, V](held: ConsumerRecord[K, V] | ConsumerRecords[K, V]) -> in
 def _starts[K, V](
     records: Iterable[ConsumerRecord[K, V] | ConsumerRecords[K, V]],
 ) -> Iterable[tuple[TopicPartition, int]]:
-    return ((each.topic_partition, each.offset) for each in records)
+    return ((record.topic_partition, record.offset) for record in records)
 
 
 def _lowered(
@@ -249,5 +255,5 @@ def _lowered(
 
 
 def _stored_parts(records: LazyRecords) -> Iterator[StoredParts]:
-    for each in records.columns():
-        yield from zip(each.keys, each.values, each.headers, strict=True)
+    for columns in records.columns():
+        yield from zip(columns.keys, columns.values, columns.headers, strict=True)

@@ -23,7 +23,7 @@ from kraft.sdk.reading.unwinding import is_in_finally
 if TYPE_CHECKING:
     AnyThread = threading.Thread
 else:  # gevent replaces the class by a subclass, to which the threads of its greenlets do not belong
-    AnyThread = next(each for each in threading.Thread.__mro__ if each.__module__ == "threading")
+    AnyThread = next(cls for cls in threading.Thread.__mro__ if cls.__module__ == "threading")
 
 type RecordHolder = asyncio.Task[Any] | threading.Thread | FailedLoop
 

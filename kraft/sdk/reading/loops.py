@@ -72,7 +72,9 @@ class LoopEndings:
     def note_start(self, owner: RecordHolder, *, shows_failure: bool) -> None:
         """Note a new loop, and fail the earlier loops that have ended unseen."""
         self._job.is_mixed |= bool(self._in_statement)
-        for earlier in [each for each in self._unseen.copy() if each is owner or not is_running(each)]:
+        for earlier in [
+            holder for holder in self._unseen.copy() if holder is owner or not is_running(holder)
+        ]:
             self._unseen.pop(earlier, None)
             has_failed = earlier is not owner and failure_of(earlier)  # its own failure is the better reason
             is_used_up = self._hand_of(earlier) is self._hand_when_used_up

@@ -118,7 +118,9 @@ class ReadingMember[K, V]:
                     raise
                 with explained():
                     await self.consumer.cluster.refresh()
-                await self._store({each: at for each, at in self._progress().items() if self._exists(each)})
+                await self._store(
+                    {partition: at for partition, at in self._progress().items() if self._exists(partition)}
+                )
 
     async def _store(self, offsets: dict[TopicPartition, int]) -> None:
         for topic, index in sorted(offsets.keys() - self.consumer.fetcher.partitions):
@@ -136,7 +138,7 @@ class ReadingMember[K, V]:
 
     def _progress(self) -> dict[TopicPartition, int]:
         offsets = self.handout.committable()
-        return {each: at for each, at in offsets.items() if at != self._committed.get(each)}
+        return {partition: at for partition, at in offsets.items() if at != self._committed.get(partition)}
 
     def _exists(self, partition: TopicPartition) -> bool:
         topic = self.consumer.cluster.topics.get(partition.topic)

@@ -498,8 +498,8 @@ class TopicReader[K, V]:
 
     def _choose(self, wanted: Sequence[TopicPartition | int]) -> list[TopicPartition]:
         chosen = _matching(self.assignment, wanted)
-        for each in set(wanted).difference(chosen, (partition.partition for partition in chosen)):
-            raise UsageError(f"Partition {each!r} is not assigned to this reader. Check `assignment`.")
+        for unassigned in set(wanted).difference(chosen, (partition.partition for partition in chosen)):
+            raise UsageError(f"Partition {unassigned!r} is not assigned to this reader. Check `assignment`.")
         return chosen
 
     async def _offsets(
@@ -508,7 +508,7 @@ class TopicReader[K, V]:
         with explained():
             async with asyncio.timeout(self.runtime.cluster.options.request_timeout):
                 found = await self._fetcher.lookup.by_time(partitions, timestamp)
-        return {partition: each.offset for partition, each in found.items() if each.offset >= 0}
+        return {partition: position.offset for partition, position in found.items() if position.offset >= 0}
 
     # -- the group --------------------------------------------------------------------------------
 
@@ -552,7 +552,7 @@ class TopicReader[K, V]:
         await self._prepare(self._has_joined)
         with explained():
             found = await self._member().consumer.committed(self._choose(partitions))
-        return {partition: each.offset for partition, each in found.items()}
+        return {partition: position.offset for partition, position in found.items()}
 
     async def rewind(self) -> None:
         """Go back to the committed offsets. Without an offset, go back to the first record that was read."""
@@ -590,7 +590,9 @@ def _matching(
     known: Sequence[TopicPartition], wanted: Sequence[TopicPartition | int]
 ) -> list[TopicPartition]:
     names = set(wanted)
-    return [each for each in known if not names or each in names or each.partition in names]
+    return [
+        partition for partition in known if not names or partition in names or partition.partition in names
+    ]
 
 
 def _check_offset(offset: object) -> None:

@@ -24,8 +24,8 @@ def reader_of[K, V](
     if isinstance(topics, re.Pattern):
         return TopicReader(runtime, topics, lru_cache(_CACHED_TOPICS)(topic_named), options)
     listed = topics if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]
-    typed = [each if isinstance(each, TypedTopic) else topic_named(each) for each in listed]
+    typed = [topic if isinstance(topic, TypedTopic) else topic_named(topic) for topic in listed]
     if not typed:
         raise UsageError("read() got no topic. Pass topics, their names, or a pattern from re.compile().")
-    by_name = {each.name: each for each in typed}
+    by_name = {topic.name: topic for topic in typed}
     return TopicReader(runtime, list(by_name), by_name.__getitem__, options)

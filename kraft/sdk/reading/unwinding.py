@@ -86,7 +86,7 @@ def _is_in_comprehension(code: CodeType, position: int) -> bool:
     cleanup block begins with SWAP, which no block of a statement does.
     """
     bytecode: Any = dis.Bytecode(code)
-    blocks = (each.target for each in bytecode.exception_entries if each.start <= position < each.end)
+    blocks = (entry.target for entry in bytecode.exception_entries if entry.start <= position < entry.end)
     return any(_at(code, block)[0] == "SWAP" for block in blocks)
 
 
@@ -98,10 +98,12 @@ def _is_finally(code: CodeType, position: int) -> bool:
     """
     bytecode: Any = dis.Bytecode(code)
     entries = getattr(bytecode, "exception_entries", ())
-    names = {each.offset: each.opname for each in bytecode}
+    names = {instruction.offset: instruction.opname for instruction in bytecode}
 
     def target(at: int | None) -> int | None:
-        return next((each.target for each in entries if at is not None and each.start <= at < each.end), None)
+        return next(
+            (entry.target for entry in entries if at is not None and entry.start <= at < entry.end), None
+        )
 
     clauses = {target(at): at for at, name in names.items() if name == "PUSH_EXC_INFO"}
 
@@ -122,5 +124,5 @@ def _is_finally(code: CodeType, position: int) -> bool:
 
 def _at(code: CodeType, position: int) -> tuple[str, ...]:
     """The names of the instruction at this position, and of the next instruction."""
-    names = (dis.opname[each] for each in code.co_code[position : position + 32 : 2])
+    names = (dis.opname[opcode] for opcode in code.co_code[position : position + 32 : 2])
     return tuple(name for name in names if name not in _FILLERS)[:2]

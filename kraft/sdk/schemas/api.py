@@ -102,7 +102,10 @@ def _qualified(stored: StoredSchema | None, asked: str | None) -> StoredSchema |
     if stored is None or not stored.references:
         return stored
     parent = in_context_of(asked, stored.subject or "")
-    references = (replace(each, subject=in_context_of(parent, each.subject)) for each in stored.references)
+    references = (
+        replace(reference, subject=in_context_of(parent, reference.subject))
+        for reference in stored.references
+    )
     return replace(stored, references=tuple(references))
 
 

@@ -115,7 +115,7 @@ class AvroFormat[T](_ResolvingFormat[T]):
         try:
             validate(record, self._own.record, disable_tuple_notation=is_derived)  # type: ignore[call-arg]
         except ValidationError as error:
-            deepest = max(error.errors, key=lambda each: len(each.field))
+            deepest = max(error.errors, key=lambda mistake: len(mistake.field))
             expected = deepest.schema["type"] if isinstance(deepest.schema, dict) else deepest.schema
             got = type(deepest.datum).__name__
             path = deepest.field.replace("$.$", "$")
@@ -152,7 +152,7 @@ class AvroUnionFormat[T](_ResolvingFormat[T]):
     def __init__(self, kind: Any) -> None:
         super().__init__(kind, _derived_text(kind), lambda value: value)
         self._classes = event_classes(kind)
-        self._formats = {each.__name__: AvroFormat[T](each, None) for each in self._classes}
+        self._formats = {cls.__name__: AvroFormat[T](cls, None) for cls in self._classes}
 
     def encode(self, value: T) -> bytes:
         """Encode the index of the value's class, and then the value."""
@@ -162,7 +162,7 @@ class AvroUnionFormat[T](_ResolvingFormat[T]):
     def _reading(self, writer: ParsedAvro) -> _Read:
         root = writer.types.root
         if isinstance(root, list):
-            return branch_decoder([self._event(AvroTypes(each, writer.types.named)) for each in root])
+            return branch_decoder([self._event(AvroTypes(branch, writer.types.named)) for branch in root])
         return self._event(writer.types)
 
     def _event(self, written: AvroTypes) -> _Read:
@@ -210,9 +210,9 @@ async def parsed_writer(api: RegistryApi, schema: StoredSchema) -> ParsedAvro:
     try:
         return ParsedAvro(schema.schema, texts)
     except ValueError:
-        for each in missing:
+        for reference in missing:
             raise ValueError(
-                f"The registry lacks version {each.version} of subject {each.subject!r}, "
+                f"The registry lacks version {reference.version} of subject {reference.subject!r}, "
                 "to which the writer's schema refers"
             ) from None
         raise

@@ -52,9 +52,9 @@ class _Resolution:
         old = self._writer.expand(written)
         new = self._reader.expand(wanted)
         if old["type"] == "union":
-            return branch_decoder([self.decoder(each, wanted, path) for each in old["branches"]])
+            return branch_decoder([self.decoder(branch, wanted, path) for branch in old["branches"]])
         if new["type"] == "union":
-            new = self._branch(old, [self._reader.expand(each) for each in new["branches"]]) or new
+            new = self._branch(old, [self._reader.expand(branch) for branch in new["branches"]]) or new
         if not self._matches(old, new):
             if self._is_derived and not self._is_numeric(wanted):
                 return self._as_written(old, path)  # such as an enum for a `str`, or text for a `date`
@@ -63,7 +63,7 @@ class _Resolution:
             case "record":
                 return self._record(old, new, path)
             case "enum":
-                return branch_decoder([self._symbol(each, new, path) for each in old["symbols"]])
+                return branch_decoder([self._symbol(symbol, new, path) for symbol in old["symbols"]])
             case "array":
                 item = self.decoder(old["items"], new["items"], f"{path}[...]")
                 return lambda stream: [item(stream) for _ in _items(stream)]
@@ -81,7 +81,7 @@ class _Resolution:
     def _as_written(self, written: Any, path: str) -> _Decode:
         old = self._writer.expand(written)
         if old["type"] == "union":
-            return branch_decoder([self._as_written(each, path) for each in old["branches"]])
+            return branch_decoder([self._as_written(branch, path) for branch in old["branches"]])
         return self._unchanged.decoder(written, written, path)
 
     def _matches(self, old: Definition, new: Definition) -> bool:
@@ -103,7 +103,7 @@ class _Resolution:
                 "name" in old and "name" in new and has_name(new, old["name"]),
             )
 
-        fitting = [each for each in branches if self._matches(old, each)]
+        fitting = [branch for branch in branches if self._matches(old, branch)]
         best = max(fitting, key=rank, default=None)
         is_guess = best is not None and len(fitting) > 1 and old["type"] in NAMED and not rank(best)[-1]
         return None if is_guess else best
@@ -125,7 +125,7 @@ class _Resolution:
             return record
 
         self._records[old["name"], new["name"]] = decode  # first, since a record may contain itself
-        sources = _sources([each["name"] for each in old["fields"]], new["fields"])
+        sources = _sources([field["name"] for field in old["fields"]], new["fields"])
         for field in old["fields"]:
             name = field["name"]
             place = f"{path}.{field['name']}"
@@ -135,9 +135,11 @@ class _Resolution:
                 steps.append((name, self._as_written(field["type"], place)))
             else:
                 steps.append((None, self._as_written(field["type"], place)))
-        filled = {each["name"] for each in sources.values()}
-        missing = [] if self._is_derived else [each for each in new["fields"] if each["name"] not in filled]
-        steps += [(each["name"], self._filler(each, f"{path}.{each['name']}")) for each in missing]
+        filled = {field["name"] for field in sources.values()}
+        missing = (
+            [] if self._is_derived else [field for field in new["fields"] if field["name"] not in filled]
+        )
+        steps += [(field["name"], self._filler(field, f"{path}.{field['name']}")) for field in missing]
         return decode
 
     def _filler(self, field: Definition, path: str) -> _Decode:
@@ -156,12 +158,12 @@ class _Resolution:
                     except ValueError:
                         continue
             case "record", dict():
-                given = {each["name"]: each.get("default", ...) for each in new["fields"]} | value
+                given = {field["name"]: field.get("default", ...) for field in new["fields"]} | value
                 return {f["name"]: self._default(f["type"], given[f["name"]]) for f in new["fields"]}
             case "array", list():
-                return [self._default(new["items"], each) for each in value]
+                return [self._default(new["items"], item) for item in value]
             case "map", dict():
-                return {key: self._default(new["values"], each) for key, each in value.items()}
+                return {key: self._default(new["values"], item) for key, item in value.items()}
             case "bytes" | "fixed", str():
                 return _converter(new)(value.encode("latin-1"))
             case "float" | "double", int() | float() | "NaN" | "Infinity" | "-Infinity":
@@ -205,9 +207,9 @@ class _Skipping(_Resolution):
 
 def _sources(written: list[str], fields: list[Definition]) -> dict[str, Definition]:
     """The reader's field for each name of a writer's field. A name counts before an alias."""
-    sources = {each["name"]: each for each in fields if each["name"] in written}
+    sources = {field["name"]: field for field in fields if field["name"] in written}
     for field in fields:
-        free = [each for each in written_names(field, written) if each not in sources]
+        free = [name for name in written_names(field, written) if name not in sources]
         if free and field["name"] not in written:
             sources[free[0]] = field
     return sources

@@ -63,7 +63,7 @@ class _Derivation:
             case inspect.LiteralType() if len(set(map(type, node.values))) == 1:
                 return self.schema(inspect.type_info(type(node.values[0])), path)
             case inspect.EnumType():
-                return self._enum(node.cls, [each.value for each in node.cls], path)
+                return self._enum(node.cls, [member.value for member in node.cls], path)
             case (
                 inspect.DataclassType()
                 | inspect.TypedDictType()
@@ -95,7 +95,7 @@ class _Derivation:
         return is_new
 
     def _enum(self, cls: type, values: list[object], path: str) -> Any:
-        if not all(isinstance(each, str) and is_portable_name(each) for each in values):
+        if not all(isinstance(value, str) and is_portable_name(value) for value in values):
             return self.schema(inspect.type_info(type(values[0])), path)
         name = cls.__name__
         return {"type": "enum", "name": name, "symbols": values} if self._define(cls, "enum") else name
@@ -103,7 +103,7 @@ class _Derivation:
     def _record(self, cls: type, fields: Sequence[inspect.Field], path: str) -> Any:
         if not self._define(cls, "record"):
             return cls.__name__
-        described = [self._field(each, path) for each in fields]
+        described = [self._field(field, path) for field in fields]
         former = unreadable_names(cls) if hasattr(cls, "model_fields") else {}
         for field in described:
             if field["name"] in former:

@@ -73,7 +73,7 @@ class HttpTransport:
         backoff = Backoff(HTTP_RETRIES)
         reason = "the registry is busy"
         for attempt in range(1, HTTP_ATTEMPTS + 1):
-            wait, earliest = min((self._wait_of(each), each.url) for each in self._addresses)
+            wait, earliest = min((self._wait_of(address), address.url) for address in self._addresses)
             if wait > self._longest_wait:
                 raise RegistryOutageError(
                     f"The schema registry at {earliest} asks for a pause of {wait:.0f} s. Try again then."

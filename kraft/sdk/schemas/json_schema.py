@@ -138,8 +138,8 @@ def _union_schema(classes: tuple[type, ...]) -> tuple[dict[str, Any], dict[str, 
 def _adapt(schema: object) -> None:
     """Rewrite tuples for draft 7, and close objects: only a closed object can gain a property compatibly."""
     if isinstance(schema, list):
-        for each in schema:
-            _adapt(each)
+        for part in schema:
+            _adapt(part)
     elif isinstance(schema, dict):
         if "default" in schema and not is_json(schema["default"]):
             del schema["default"]

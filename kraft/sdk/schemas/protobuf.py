@@ -90,7 +90,9 @@ class ProtobufFormat[T](SchemaFormat[T]):
             return None if stored is None else names_in(stored, schema_id)
 
         payloads = list(payloads)
-        others = (each for each in payloads if not each.startswith(self._indexes, prefix_length(each)))
+        others = (
+            payload for payload in payloads if not payload.startswith(self._indexes, prefix_length(payload))
+        )
         await self._writers.fetch(subject, map(schema_key_of, others), load)
         await self._writers.fetch(subject, map(schema_key_of, payloads), try_to_load)
 
@@ -128,10 +130,12 @@ def _derived_text(file: Any) -> str:
 def schema_of_file(file: Any, text: str | None, known: dict[str, SchemaText]) -> SchemaText:
     """The schema of a file's descriptor, with its imports. `text` replaces the derived text."""
     if file.name not in known:
-        imports = [each for each in file.dependencies if not each.name.startswith(_BUILT_IN)]
+        imports = [
+            dependency for dependency in file.dependencies if not dependency.name.startswith(_BUILT_IN)
+        ]
         known[file.name] = SchemaText(
             "PROTOBUF",
             text or _derived_text(file),
-            tuple((each.name, schema_of_file(each, None, known)) for each in imports),
+            tuple((dependency.name, schema_of_file(dependency, None, known)) for dependency in imports),
         )
     return known[file.name]

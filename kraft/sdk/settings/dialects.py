@@ -170,7 +170,7 @@ def takes_tokens_from_aws(settings: Mapping[str, object]) -> bool:
 
 def parse_extensions(text: str) -> dict[str, str]:
     """The SASL extensions of librdkafka's form, such as `logicalCluster=a,pool=b`."""
-    pairs = (each.partition("=") for each in text.split(",") if each.strip())
+    pairs = (pair.partition("=") for pair in text.split(",") if pair.strip())
     return {name.strip(): value.strip() for name, _, value in pairs}
 
 

@@ -89,7 +89,12 @@ def value_from_text(name: str, value: object, kind: object) -> object:
     if not isinstance(value, str):
         return value
     alternatives = _alternatives(kind)
-    choices = [choice for each in alternatives if get_origin(each) is Literal for choice in get_args(each)]
+    choices = [
+        choice
+        for alternative in alternatives
+        if get_origin(alternative) is Literal
+        for choice in get_args(alternative)
+    ]
     text = value.strip()
     for choice in choices:
         if text.lower() == choice.lower():
@@ -111,7 +116,7 @@ def _alternatives(kind: object) -> list[object]:
     if get_origin(kind) is Annotated:
         return _alternatives(get_args(kind)[0])
     if get_origin(kind) in (Union, UnionType):
-        return [each for member in get_args(kind) for each in _alternatives(member)]
+        return [alternative for member in get_args(kind) for alternative in _alternatives(member)]
     return [kind]
 
 
@@ -129,12 +134,12 @@ def _reader_of(name: str, alternatives: list[object]) -> tuple[Callable[[str], o
         return float, "a number"
     if int in alternatives:
         return _integer, "a whole number"
-    for each in alternatives:
-        container = get_origin(each)
+    for alternative in alternatives:
+        container = get_origin(alternative)
         if isinstance(container, type) and issubclass(container, Mapping):
             return _mapping, "a dict, a JSON object, or text like a=1,b=2"
         if isinstance(container, type) and issubclass(container, Collection):
-            return partial(_items, name, get_args(each)[0]), "a list, or comma-separated items"
+            return partial(_items, name, get_args(alternative)[0]), "a list, or comma-separated items"
     return None
 
 

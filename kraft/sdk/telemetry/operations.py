@@ -94,7 +94,7 @@ class ContextHeaders:
         """Copy the headers, with `span` and the current baggage. These replace headers of the same names."""
         added: dict[str, str] = {}
         (self._propagator or get_global_textmap()).inject(added, set_span_in_context(span))
-        kept = [each for each in headers if each[0] not in added]
+        kept = [header for header in headers if header[0] not in added]
         return [*kept, *((name, text.encode()) for name, text in added.items())]
 
 
@@ -131,7 +131,9 @@ class Operation:
         if isinstance(error, BaseException) and span.is_recording():
             summary = traceback.TracebackException.from_exception(error)  # can always be printed
             details = {"type": error_type(error), "message": summary, "stacktrace": "".join(summary.format())}
-            span.add_event("exception", {f"exception.{name}": str(each) for name, each in details.items()})
+            span.add_event(
+                "exception", {f"exception.{name}": str(detail) for name, detail in details.items()}
+            )
         if error is not None:
             span.set_status(StatusCode.ERROR, None if summary is None else str(summary))
         span.set_attributes(self.attributes)
@@ -176,7 +178,7 @@ class ClientTelemetry:
         cluster = self.cluster
         attributes = {**self.common, **self._client}
         if metric == LAG:
-            return [each for lags in self.lags.copy().values() for each in lags]
+            return [lag for lags in self.lags.copy().values() for lag in lags]
         if metric == REQUEST_RETRIES:
             retries = dict(cluster.events.retries)
             return [({**attributes, "kraft.request": name}, count) for name, count in retries.items()]

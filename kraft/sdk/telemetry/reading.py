@@ -78,20 +78,20 @@ class ReadObserver:
 
     def _shared_place(self, records: Sequence[AnyRecord]) -> Attributes:
         """The topic and the partition, as far as all records have them in common."""
-        partitions = {each.topic_partition for each in records}
+        partitions = {record.topic_partition for record in records}
         if len(partitions) == 1:
             return self._place(partitions.pop())
-        topics = {each.topic for each in partitions}
+        topics = {partition.topic for partition in partitions}
         return {TOPIC: topics.pop(), **self._of_group} if len(topics) == 1 else self._of_group
 
     def _links(self, records: Sequence[AnyRecord]) -> list[Link]:
         origins: dict[int, SpanContext] = {}
-        for headers in dict.fromkeys(tuple(each.headers) for each in records):
+        for headers in dict.fromkeys(tuple(record.headers) for record in records):
             if len(origins) == _MOST_LINKS:
                 break
             if (origin := self._telemetry.headers.origin(headers)) is not None:
                 origins[origin.span_id] = origin
-        return [Link(each) for each in origins.values()]
+        return [Link(context) for context in origins.values()]
 
     def fetched(self, runs: Sequence[Fetched]) -> None:
         """Count the records that leave the fetcher."""
@@ -105,8 +105,10 @@ class ReadObserver:
 
     def lost_locks(self, partitions: Sequence[TopicPartition]) -> None:
         """Count tasks whose lock or outcome is lost, given the partition of each."""
-        for each in partitions:
-            self._telemetry.instruments.lost_locks.add(1, {**self._telemetry.common, **self._place(each)})
+        for partition in partitions:
+            self._telemetry.instruments.lost_locks.add(
+                1, {**self._telemetry.common, **self._place(partition)}
+            )
 
     def polled(self, records: Sequence[AnyRecord], seconds: float) -> None:
         """Report a `poll` that has returned records after `seconds`."""
@@ -191,13 +193,15 @@ class ReadObserver:
         try:
             while True:
                 await asyncio.sleep(LAG_INTERVAL if ends else _FIRST_LOOKUP)
-                ends = {each: ends.get(each, -1) for each in fetcher.partitions}
+                ends = {partition: ends.get(partition, -1) for partition in fetcher.partitions}
                 led = self._by_leader(list(ends))
-                await asyncio.gather(*(self._look_up(fetcher, ends, each) for each in led))
+                await asyncio.gather(
+                    *(self._look_up(fetcher, ends, led_partitions) for led_partitions in led)
+                )
                 lags[self] = [
-                    ({**self._telemetry.common, **self._place(each)}, max(0, ends[each] - offset))
-                    for each, offset in finished().items()
-                    if ends.get(each, -1) >= 0
+                    ({**self._telemetry.common, **self._place(partition)}, max(0, ends[partition] - offset))
+                    for partition, offset in finished().items()
+                    if ends.get(partition, -1) >= 0
                 ]
         finally:
             lags.pop(self, None)
@@ -216,7 +220,7 @@ class ReadObserver:
         with suppress(KafkaError, TimeoutError, *CONNECTION_FAILURES):  # the reader reports failures
             async with asyncio.timeout(_LOOKUP_TIMEOUT):
                 found = await fetcher.lookup.by_time(partitions, LATEST)
-            ends.update((partition, each.offset) for partition, each in found.items())
+            ends.update((partition, end.offset) for partition, end in found.items())
 
     def loop(self, step: Callable[[], object]) -> TracedLoop:
         """Wrap the `step` of a `for` statement."""

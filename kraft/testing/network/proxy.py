@@ -90,7 +90,7 @@ class Proxy:
                 print("cannot forward a connection: too many open files", file=sys.stderr)
             end.abort()
             return
-        self._directions = {each for each in self._directions if not each.is_over}
+        self._directions = {direction for direction in self._directions if not direction.is_over}
         self._directions.update(join(end, upstream, there, back))
 
     def _identify_callers(self) -> None:

@@ -65,7 +65,9 @@ async def _delete_schemas(observer: Observer, brokers: Sequence[int]) -> bool:
     A read-only mode or a reference may refuse a deletion, which then succeeds in a later round.
     """
     if not any(
-        topic.name == _SCHEMAS for each in await observer.metadata_of(brokers) for topic in each.topics
+        topic.name == _SCHEMAS
+        for metadata in await observer.metadata_of(brokers)
+        for topic in metadata.topics
     ):
         return True
 
@@ -81,7 +83,7 @@ async def _delete_schemas(observer: Observer, brokers: Sequence[int]) -> bool:
                 await ask("DELETE", f"/{route}/{quote(scope, safe='')}")
         return False
     subjects = await ask("GET", "/subjects?deleted=true")
-    for path in (f"/subjects/{quote(each, safe='')}/versions" for each in subjects):
+    for path in (f"/subjects/{quote(subject, safe='')}/versions" for subject in subjects):
         for number in reversed(await ask("GET", f"{path}?deleted=true")):
             await ask("DELETE", f"{path}/{number}")
             await ask("DELETE", f"{path}/{number}?permanent=true")
@@ -94,10 +96,10 @@ async def _delete_quotas(client: ClusterClient, broker: int) -> bool:
     entry = AlterClientQuotasRequest.EntryData
     removals = [
         entry(
-            [entry.EntityData(part.entity_type, part.entity_name) for part in each.entity],
-            [entry.OpData(value.key, remove=True) for value in each.values],
+            [entry.EntityData(part.entity_type, part.entity_name) for part in quota.entity],
+            [entry.OpData(value.key, remove=True) for value in quota.values],
         )
-        for each in listed.entries or ()
+        for quota in listed.entries or ()
     ]
     if removals:
         await client.call(broker, ApiKey.ALTER_CLIENT_QUOTAS, AlterClientQuotasRequest(removals))
@@ -109,8 +111,10 @@ async def _abort_transactions(client: ClusterClient, broker: int) -> bool:
     listed = await client.call(
         broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=_UNFINISHED)
     )
-    for each in listed.transaction_states:
-        request = InitProducerIdRequest(transactional_id=each.transactional_id, transaction_timeout_ms=1)
+    for transaction in listed.transaction_states:
+        request = InitProducerIdRequest(
+            transactional_id=transaction.transactional_id, transaction_timeout_ms=1
+        )
         await client.call(broker, ApiKey.INIT_PRODUCER_ID, request)
     return not listed.error_code and not listed.transaction_states
 
@@ -125,7 +129,7 @@ async def _delete_groups(client: ClusterClient, broker: int) -> bool:
         return not listed.error_code
     request = DeleteGroupsRequest(groups_names=[group.group_id for group in listed.groups])
     deleted = await client.call(broker, ApiKey.DELETE_GROUPS, request)
-    return not listed.error_code and not any(each.error_code for each in deleted.results)
+    return not listed.error_code and not any(result.error_code for result in deleted.results)
 
 
 async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
@@ -142,7 +146,7 @@ async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsR
     else:
         described = await client.call(broker, ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest(groups=[name]))
     members = [
-        LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in described.groups[0].members
+        LeaveGroupRequest.MemberIdentity(member_id=member.member_id) for member in described.groups[0].members
     ]
     await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
 
@@ -154,12 +158,12 @@ async def _delete_group_settings(client: ClusterClient, broker: int) -> bool:
         return not listed.error_code
     asked = DescribeConfigsRequest.DescribeConfigsResource
     request = DescribeConfigsRequest(
-        [asked(_GROUP, each.resource_name, None) for each in listed.config_resources]
+        [asked(_GROUP, config_resource.resource_name, None) for config_resource in listed.config_resources]
     )
     resource = IncrementalAlterConfigsRequest.AlterConfigsResource
     changes = []
     for group in (await client.call(broker, ApiKey.DESCRIBE_CONFIGS, request)).results:
-        if keys := [each.name for each in group.configs if each.config_source == _SET_FOR_GROUP]:
+        if keys := [config.name for config in group.configs if config.config_source == _SET_FOR_GROUP]:
             removals = [resource.AlterableConfig(key, _DELETE) for key in keys]
             changes.append(resource(_GROUP, group.resource_name, removals))
     if changes:
@@ -177,11 +181,11 @@ async def _delete_topics(observer: Observer, brokers: Sequence[int]) -> bool:
         timeout_ms=int(observer.timeout * 1000),
     )
     response = await observer.client.call_any(ApiKey.DELETE_TOPICS, request, observer.timeout)
-    if any(each.error_code == ErrorCode.TOPIC_DELETION_DISABLED for each in response.responses):
+    if any(result.error_code == ErrorCode.TOPIC_DELETION_DISABLED for result in response.responses):
         raise ClusterError("cannot delete the topics: delete.topic.enable is false. Start a new cluster.")
     return not await _topic_names(observer, brokers)
 
 
 async def _topic_names(observer: Observer, brokers: Sequence[int]) -> set[str | None]:
     responses = await observer.metadata_of(brokers)
-    return {topic.name for each in responses for topic in each.topics if not topic.internal}
+    return {topic.name for response in responses for topic in response.topics if not topic.internal}

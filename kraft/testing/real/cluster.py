@@ -129,7 +129,7 @@ class ProcessCluster:
     @property
     def registry_url(self) -> str:
         """The schema registry on broker 1, for other clients. `kraft.SchemaRegistry()` needs no URL."""
-        port = next(each.node_port for each in self._running.supervisor.plan.nodes if each.serves)
+        port = next(node.node_port for node in self._running.supervisor.plan.nodes if node.serves)
         return f"{'https' if self.layout.secure else 'http'}://{HOST}:{port}"
 
     def registry_settings(self, user: Literal["admin", "writer", "reader"] = "admin") -> dict[str, str]:
@@ -152,12 +152,12 @@ class ProcessCluster:
     @property
     def brokers(self) -> list[ClusterNode]:
         """The brokers, with ids from 1."""
-        return [self._nodes[each] for each in self._running.supervisor.brokers]
+        return [self._nodes[node_id] for node_id in self._running.supervisor.brokers]
 
     @property
     def controllers(self) -> list[ClusterNode]:
         """The controllers, with ids from 101. A single node is broker and controller 1."""
-        return [self._nodes[each] for each in self._running.supervisor.controllers]
+        return [self._nodes[node_id] for node_id in self._running.supervisor.controllers]
 
     def topic(
         self,

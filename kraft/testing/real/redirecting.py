@@ -28,7 +28,9 @@ def redirected(client: AsyncClient | SyncClient, of_cluster: Mapping[str, object
             runtime.redirect(settings)
 
     kept = {
-        name: each for name, each in runtime.settings.items() if name not in SecuritySettings.__annotations__
+        name: value
+        for name, value in runtime.settings.items()
+        if name not in SecuritySettings.__annotations__
     }
     try:
         move(cast(ClientSettings, kept) | parse_settings(of_cluster, {}))

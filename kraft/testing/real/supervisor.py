@@ -127,7 +127,11 @@ class ClusterSupervisor:
 
     def _available(self, node_ids: Collection[int]) -> list[int]:
         silent = {_Fault.PAUSED, _Fault.ISOLATED}
-        return [each for each in node_ids if self.processes[each].running and not self._faults[each] & silent]
+        return [
+            node_id
+            for node_id in node_ids
+            if self.processes[node_id].running and not self._faults[node_id] & silent
+        ]
 
     def _require(self, node_ids: Collection[int], count: int, what: str) -> None:
         if len(self._available(node_ids)) < count:
@@ -178,13 +182,15 @@ class ClusterSupervisor:
         async def elected() -> list[int]:
             self._require(self.brokers, 1, "no broker")
             responses = await self._observer.metadata_of(self._available(self.brokers), (topic,))
-            topics = [each for response in responses for each in describe_topics(response)]
-            views = [each for known in topics for each in known.partitions if each.index == index]
+            topics = [described for response in responses for described in describe_topics(response)]
+            views = [
+                partition for known in topics for partition in known.partitions if partition.index == index
+            ]
             if not views:
                 raise ClusterError(
                     f"there is no partition {index} of topic {topic!r}. Create it with topic()."
                 )
-            newest = max(views, key=lambda each: each.leader_epoch)
+            newest = max(views, key=lambda view: view.leader_epoch)
             self._require(newest.replicas, 1, f"no replica of {topic}-{index}")
             return self._available({newest.leader} - {-1})
 
@@ -281,7 +287,9 @@ class ClusterSupervisor:
     async def heal(self, node_ids: Collection[int]) -> None:
         """End the faults of these nodes. If no fault is left, wait until the cluster has recovered."""
         await concurrently([self._heal_node(node_id) for node_id in node_ids])
-        faulty = any(self._faults[each] or not process.running for each, process in self.processes.items())
+        faulty = any(
+            self._faults[node_id] or not process.running for node_id, process in self.processes.items()
+        )
         if self._disturbed and not faulty:
             await self._until_caught_up()
             await self.until_in_sync()
@@ -307,7 +315,7 @@ class ClusterSupervisor:
 
         async def caught_up() -> bool:
             quorum = await self._observer.admin.quorum()
-            return all(each.log_end_offset >= committed for each in (*quorum.voters, *quorum.observers))
+            return all(node.log_end_offset >= committed for node in (*quorum.voters, *quorum.observers))
 
         await self._observer.until(caught_up)
 

@@ -107,7 +107,7 @@ def _decorator(
             raise TypeError(f"{test!r} cannot be simulated: define the test with `async def`")
         inner = inspect.signature(test)
         outer = inner.replace(
-            parameters=[each for each in inner.parameters.values() if each.name != PARAMETER]
+            parameters=[parameter for parameter in inner.parameters.values() if parameter.name != PARAMETER]
         )
 
         @functools.wraps(test)

@@ -183,8 +183,8 @@ def _node_of(item: pytest.Item) -> str:
     import pytest
 
     chain = item.listchain()
-    file = max(index for index, each in enumerate(chain) if isinstance(each, pytest.File))
-    return "::".join([str(item.path), *(each.name for each in chain[file + 1 :])])
+    file = max(index for index, node in enumerate(chain) if isinstance(node, pytest.File))
+    return "::".join([str(item.path), *(node.name for node in chain[file + 1 :])])
 
 
 def _with_unittest(case: TestCase) -> Rerun | None:

@@ -180,7 +180,7 @@ class ExtentCache[V: Sized]:
         for entries in (self._in_use, self._finished):
             while entries and next(iter(entries.values())).used_at <= now - KEPT_FOR:
                 self._evict(next(iter(entries)))
-        self._failed = {extent: each for extent, each in self._failed.items() if each[0] > now}
+        self._failed = {extent: failure for extent, failure in self._failed.items() if failure[0] > now}
         for queue in (self.running, self._starving, self._wanted, self._ahead):
             for request in tuple(queue.values()):
                 if request.waiters:

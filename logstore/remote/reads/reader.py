@@ -91,12 +91,12 @@ class RemoteReader:
         count, room = cache.window(self._key, offset, span)
         with suppress(RemoteReadError):
             try:
-                for each in islice(self.segments_from(span.next_offset), count):
-                    if (room := room - each.content.size) < 0:
+                for next_span in islice(self.segments_from(span.next_offset), count):
+                    if (room := room - next_span.content.size) < 0:
                         break
-                    cache.segments.read_ahead(each.content, topic_id)
-                    if with_aborted and each.aborted is not None:
-                        cache.indexes.read_ahead(each.aborted, topic_id)
+                    cache.segments.read_ahead(next_span.content, topic_id)
+                    if with_aborted and next_span.aborted is not None:
+                        cache.indexes.read_ahead(next_span.aborted, topic_id)
             except WouldWait as wait:
                 if isinstance(wait.load, RemoteLoad):
                     wait.load.request()
@@ -126,12 +126,12 @@ class RemoteReader:
         self.check_covers(self._start, self.local_start)  # any later offset may have a marker
         found = []
         for span in self._leaves(self.spans, matters):
-            for each in stored_from(self._index(span.aborted) if span.aborted else b"", start):
-                if each.last_offset >= min(span.next_offset, self._uploaded_end):
+            for transaction in stored_from(self._index(span.aborted) if span.aborted else b"", start):
+                if transaction.last_offset >= min(span.next_offset, self._uploaded_end):
                     break
-                if each.first_offset < end:
-                    found.append((each.producer_id, each.first_offset))
-                if each.last_stable_offset >= end:
+                if transaction.first_offset < end:
+                    found.append((transaction.producer_id, transaction.first_offset))
+                if transaction.last_stable_offset >= end:
                     break
         with _local_part():
             return list(dict.fromkeys(found + self._log.aborted_transactions(start, end)))

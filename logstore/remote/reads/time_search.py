@@ -82,7 +82,7 @@ class TieredSearch:
         self, reader: RemoteReader, spans: Sequence[Span], offsets: range, best: int
     ) -> LogSteps[int]:
         """A span's timestamp is only an upper bound, since its record may be truncated or deleted."""
-        for span in sorted(spans, key=lambda each: -each.max_timestamp):
+        for span in sorted(spans, key=lambda span: -span.max_timestamp):
             within = range(max(offsets.start, span.base_offset), min(offsets.stop, span.next_offset))
             if not within or span.max_timestamp <= best:
                 continue
@@ -115,4 +115,4 @@ def _scan(reader: RemoteReader, span: Span, start: int, end: int) -> tuple[int, 
         return end, NO_TIMESTAMP
     if (first := batches[0]).base_offset < start:
         return first.next_offset, bytes(segment.data[positions[0] : positions[0] + first.size])
-    return batches[-1].next_offset, max(each.largest_timestamp for each in batches)
+    return batches[-1].next_offset, max(batch.largest_timestamp for batch in batches)

@@ -170,7 +170,7 @@ def trimmed(view: LogView, remote: RemoteLog, start: int, kept: int) -> Reading[
     own_start = max(start, remote.start_offset)
     if kept <= own_start:
         return RemoteLog(start, start, source=source_of(view))
-    spans = yield from without_tail([each for each in remote.spans if each.next_offset > own_start], kept)
+    spans = yield from without_tail([span for span in remote.spans if span.next_offset > own_start], kept)
     if kept < remote.end_offset:
         remote = replace(remote, end_offset=kept, last_checksum=None)
     epochs = epochs_within(EpochCache(remote.epochs), own_start, kept)
@@ -200,7 +200,9 @@ def with_gap(remote: RemoteLog, end: int) -> RemoteLog:
 def epochs_after(view: LogView, remote: RemoteLog) -> EpochCache:
     """The epochs of `remote`, and of the local batches that follow."""
     local = _reaching_back(view, remote.end_offset)
-    return EpochCache([each for each in remote.epochs if each.start_offset < local[0].start_offset] + local)
+    return EpochCache(
+        [entry for entry in remote.epochs if entry.start_offset < local[0].start_offset] + local
+    )
 
 
 def epochs_within(epochs: EpochCache, start: int, end: int) -> tuple[EpochStart, ...]:

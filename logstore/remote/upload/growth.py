@@ -117,7 +117,7 @@ class Growth:
         offset = self.remote.end_offset
         floor = view.segment_at(offset).base_offset
         tail = small_tail(self.remote.spans, max(floor, self.remote.start_offset))
-        most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(each.size for each in tail)))
+        most_bytes = max(1, min(most_bytes, SEGMENT_BYTES - sum(tail_span.size for tail_span in tail)))
         reusable = yield from find_reusable(view, old, range(offset, self._end), most_bytes)
         segment, found = yield from view.loads.in_steps(partial(self._next_batches, most_bytes, reusable))
         if reusable is not None and found.next_offset != reusable.next_offset:
@@ -220,12 +220,16 @@ class Growth:
         """Put the span of the new batches in the place of the merged spans."""
         parts = (*merged.spans, span)
         spans = self.remote.spans
-        aborted_from = [each.aborted_from for each in merged.spans if each.aborted_from is not None]
+        aborted_from = [
+            tail_span.aborted_from for tail_span in merged.spans if tail_span.aborted_from is not None
+        ]
         span = replace(
             span,
             base_offset=parts[0].base_offset,
-            max_timestamp=max(each.max_timestamp for each in parts),
-            aborted_from=min((*aborted_from, *(each.first_offset for each in batches.aborted)), default=None),
+            max_timestamp=max(part.max_timestamp for part in parts),
+            aborted_from=min(
+                (*aborted_from, *(transaction.first_offset for transaction in batches.aborted)), default=None
+            ),
         )
         self.remote = replace(
             self.remote,

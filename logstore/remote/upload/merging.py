@@ -28,7 +28,7 @@ class Merged(NamedTuple):
     @property
     def size(self) -> int:
         """Bytes of the batches."""
-        return sum(each.size for each in self.spans)
+        return sum(span.size for span in self.spans)
 
     def begins(self, data: bytes) -> bool:
         """Whether `data` begin with exactly these segments. Compaction or damage may have changed them."""

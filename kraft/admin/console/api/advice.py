@@ -11,4 +11,4 @@ _FLAG: Final = re.compile(r"(?<!\S)--[a-z]")
 def without_flags(advice: str) -> str:
     """Leave out each sentence that asks for a flag. A whole command in backticks stays."""
     sentences = _SENTENCE_END.split(advice)
-    return " ".join(each for each in sentences if not _FLAG.search(_COMMAND.sub("", each)))
+    return " ".join(sentence for sentence in sentences if not _FLAG.search(_COMMAND.sub("", sentence)))

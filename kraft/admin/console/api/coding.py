@@ -35,9 +35,9 @@ def _exact(value: object) -> object:
         case int() if abs(value) > MAX_SAFE_INTEGER:
             return str(value)
         case list():
-            return [_exact(each) for each in value]
+            return [_exact(item) for item in value]
         case dict():
-            return {key: _exact(each) for key, each in value.items()}
+            return {key: _exact(item) for key, item in value.items()}
     return value
 
 
@@ -66,13 +66,15 @@ def _list_fields(arguments: type) -> dict[str, bool]:
     """The names of all fields, and whether each field is a list."""
     struct = msgspec.inspect.type_info(arguments)
     assert isinstance(struct, msgspec.inspect.StructType)
-    types = {each.encode_name: getattr(each.type, "type", each.type) for each in struct.fields}
+    types = {field.encode_name: getattr(field.type, "type", field.type) for field in struct.fields}
     return {name: isinstance(kind, msgspec.inspect.CollectionType) for name, kind in types.items()}
 
 
 def _query(request: web.Request, is_list: dict[str, bool]) -> dict[str, object]:
     values = {name: request.query.getall(name) for name in request.query}
-    return {name: each if is_list.get(name) or len(each) > 1 else each[0] for name, each in values.items()}
+    return {
+        name: texts if is_list.get(name) or len(texts) > 1 else texts[0] for name, texts in values.items()
+    }
 
 
 async def _body(request: web.Request) -> dict[str, object]:

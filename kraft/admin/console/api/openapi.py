@@ -22,12 +22,15 @@ _INT64: Final = {
 def describe_routes(routes: Sequence[ApiRoute], version: str) -> dict[str, object]:
     """The OpenAPI document. `x-permissions` and `x-writes` give each route's requirements."""
     types: list[object] = [ApiFailure, *(route.arguments for route in routes)]
-    types += (each for route in routes for results in route.results.values() for each in results)
+    types += (result for route in routes for results in route.results.values() for result in results)
     references, components = msgspec.json.schema_components(
         types, schema_hook=_anything, ref_template=_REFERENCE
     )
     schemas = dict(zip(types, references, strict=True))
-    arguments = {each: components.pop(each.__name__) for each in {route.arguments for route in routes}}
+    arguments = {
+        arguments_type: components.pop(arguments_type.__name__)
+        for arguments_type in {route.arguments for route in routes}
+    }
     failure = {
         "description": "A failure. Malformed HTTP and an overlong URL get plain text.",
         "content": {JSON: {"schema": schemas[ApiFailure]}, "text/plain": {"schema": {"type": "string"}}},
@@ -36,7 +39,7 @@ def describe_routes(routes: Sequence[ApiRoute], version: str) -> dict[str, objec
     for route in routes:
         summary, _, description = route.documentation.partition("\n\n")
         content = {
-            media_type: {"schema": _any_of([schemas[each] for each in results])}
+            media_type: {"schema": _any_of([schemas[result] for result in results])}
             for media_type, results in route.results.items()
         }
         paths.setdefault(route.path, {})[route.method.lower()] = {
@@ -98,7 +101,7 @@ def _widened(schema: object) -> object:
             rest.pop("maximum", None)
             return {"$ref": _REFERENCE.format(name="Int64"), **rest}
         case dict():
-            return {key: _widened(each) for key, each in schema.items()}
+            return {key: _widened(part) for key, part in schema.items()}
         case list():
-            return [_widened(each) for each in schema]
+            return [_widened(part) for part in schema]
     return schema

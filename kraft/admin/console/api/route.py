@@ -76,7 +76,7 @@ class ApiRoute(msgspec.Struct, frozen=True, dict=True):
         """The possible types of the response, or of its lines, by media type."""
         returned = get_type_hints(self.handler)["return"]
         types = get_args(returned) if isinstance(returned, UnionType) else [returned]
-        whole = [each for each in types if each is not StreamedBody]
+        whole = [kind for kind in types if kind is not StreamedBody]
         return ({JSON: whole} if whole else {}) | {media: [line] for media, line in self.streams.items()}
 
     @property

@@ -101,7 +101,7 @@ class BrokerLogin:
             raise login_needed(
                 f"the brokers do not accept {noun}s", f"They offer {', '.join(sorted(offered))}."
             )
-        for mechanism in sorted(possible, key=lambda each: each != self._usual):
+        for mechanism in sorted(possible, key=lambda mechanism: mechanism != self._usual):
             if mechanism in offered:
                 target = self._target(mechanism, credentials)
                 if await LoginProbe(target).is_accepted():

@@ -155,21 +155,25 @@ class SessionStore:
 
     def _make_room(self, principal: str) -> None:
         """End the idlest session of this user, or of the users with the most sessions."""
-        counts = Counter(each.principal for each in self._sessions.values())
+        counts = Counter(session.principal for session in self._sessions.values())
         if counts[principal] >= MAX_SESSIONS_OF_USER:
-            candidates = [each for each in self._sessions.values() if each.principal == principal]
+            candidates = [session for session in self._sessions.values() if session.principal == principal]
         elif len(self._sessions) >= MAX_SESSIONS:
             candidates = list(self._sessions.values())
         else:
             return
-        idlest = min(candidates, key=lambda each: (-counts[each.principal], each.checked_at))
+        idlest = min(candidates, key=lambda session: (-counts[session.principal], session.checked_at))
         self.end(idlest, "too many sessions")
 
     async def _sweep(self) -> None:
         """End expired sessions, and check those with a long request, such as a live tail."""
         while True:
             await asyncio.sleep(_SWEEP_SECONDS)
-            busy = [each for key in list(self._sessions) if (each := self._current(key)) and each.requests]
+            busy = [
+                current
+                for key in list(self._sessions)
+                if (current := self._current(key)) and current.requests
+            ]
             await asyncio.gather(*map(self.confirm, busy), return_exceptions=True)
 
 

@@ -40,7 +40,7 @@ def describe_api() -> dict[str, object]:
 
 async def get_routes(_: ApiCall) -> dict[str, str]:
     """List the routes."""
-    return {f"{each.method} {each.path}": each.documentation.partition("\n")[0] for each in ROUTES}
+    return {f"{route.method} {route.path}": route.documentation.partition("\n")[0] for route in ROUTES}
 
 
 async def get_description(_: ApiCall) -> dict[str, object]:
@@ -57,7 +57,7 @@ def _group(operation: Acl, name: str = "{group}") -> tuple[ResourceAction, ...]:
 
 
 def _cluster(*operations: Acl) -> tuple[ResourceAction, ...]:
-    return tuple(ResourceAction(each, "CLUSTER") for each in operations)
+    return tuple(ResourceAction(operation, "CLUSTER") for operation in operations)
 
 
 _USERS: Final = Audience.USERS

@@ -46,7 +46,7 @@ async def get_broker(call: ApiCall, given: _OneBroker) -> BrokerPage:
     A broker that is down has replicas, but no directories. The directories do not repeat the replicas.
     """
     overview = (await call.console.sampling.view()).overview
-    node = next((each for each in overview.brokers if each.node_id == given.broker), None)
+    node = next((broker for broker in overview.brokers if broker.node_id == given.broker), None)
     if node is None:
         raise not_found("broker", str(given.broker), ())
     directories: tuple[BrokerDirectory, ...] = ()
@@ -58,9 +58,9 @@ async def get_broker(call: ApiCall, given: _OneBroker) -> BrokerPage:
             gaps += (error.reason,)
     return BrokerPage(
         node,
-        tuple(replace(each, replicas=()) for each in directories),
+        tuple(replace(directory, replicas=()) for directory in directories),
         tuple(_hosted(given.broker, await fetch_topics(call.target), directories)),
-        tuple(each.node_id for each in overview.brokers if each.state != "up"),
+        tuple(broker.node_id for broker in overview.brokers if broker.state != "up"),
         gaps,
     )
 
@@ -68,19 +68,19 @@ async def get_broker(call: ApiCall, given: _OneBroker) -> BrokerPage:
 def _hosted(
     broker: int, topics: Sequence[CachedTopic], directories: Sequence[BrokerDirectory]
 ) -> Iterator[HostedReplica]:
-    stored = (each for directory in directories for each in directory.replicas if not each.is_future)
-    sizes = {(each.topic, each.partition): each.size for each in stored}
+    stored = (replica for directory in directories for replica in directory.replicas if not replica.is_future)
+    sizes = {(replica.topic, replica.partition): replica.size for replica in stored}
     return (
         HostedReplica(
             topic.name,
-            each.index,
+            partition.index,
             is_internal(topic),
-            None if each.leader < 0 else each.leader,
-            each.replicas,
-            each.isr,
-            sizes.get((topic.name, each.index)),
+            None if partition.leader < 0 else partition.leader,
+            partition.replicas,
+            partition.isr,
+            sizes.get((topic.name, partition.index)),
         )
         for topic in topics
-        for each in topic.partitions
-        if broker in each.replicas
+        for partition in topic.partitions
+        if broker in partition.replicas
     )

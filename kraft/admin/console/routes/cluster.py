@@ -51,19 +51,19 @@ async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterPage:
     remembered = msgspec.json.decode(call.headers[ELECTIONS_HEADER], type=list[RememberedElection])
     if call.console.options.login:
         remembered = _visible(remembered, view, call)
-    events = [*map(_event, remembered), *(each for each in view.events if not _is_remembered(each))]
-    return replace(view, events=tuple(sorted(events, key=lambda each: each.time_ms)))
+    events = [*map(_event, remembered), *(event for event in view.events if not _is_remembered(event))]
+    return replace(view, events=tuple(sorted(events, key=lambda event: event.time_ms)))
 
 
 def _visible(
     elections: list[RememberedElection], view: ClusterView, call: ApiCall
 ) -> list[RememberedElection]:
     """The node's memory, reduced to what the brokers show to this user."""
-    topics = {each.name for each in call.console.sampling.watcher.topics.topics}
+    topics = {topic.name for topic in call.console.sampling.watcher.topics.topics}
     sees_quorum = view.overview.quorum is not None or view.overview.outdated
     visible = []
     for election in elections:
-        named = tuple(each for each in election.partitions if each[0] in topics)
+        named = tuple(partition for partition in election.partitions if partition[0] in topics)
         if named or (sees_quorum and not election.partitions):
             count = election.count if sees_quorum else len(named)
             visible.append(replace(election, partitions=named, count=count))
@@ -78,7 +78,7 @@ def _is_remembered(event: ClusterEvent) -> bool:
 
 def _event(election: RememberedElection) -> ClusterEvent:
     if election.partitions:
-        named = [ElectedPartition(*each) for each in election.partitions]
+        named = [ElectedPartition(*partition) for partition in election.partitions]
         return leader_event(election.time_ms, election.previous, election.leader, named, election.count)
     text = f"controller {election.leader} is active after controller {election.previous}"
     return ClusterEvent(election.time_ms, "controller", text, False, election.leader, election.previous)

@@ -95,15 +95,15 @@ async def get_groups(call: ApiCall, given: SampleChoice) -> GroupsPage:
     gap_ms = sample_times(view).gap_ms
     lines = tuple(
         GroupLine(
-            **asdict(ReadingGroup.of(each)),
-            type=each.type,
-            coordinator=each.coordinator,
-            members=len(each.members),
-            topics=each.topics,
-            trend=tuple(point.lag for point in trend(lags.get(each.group_id, ()), gap_ms)),
+            **asdict(ReadingGroup.of(group)),
+            type=group.type,
+            coordinator=group.coordinator,
+            members=len(group.members),
+            topics=group.topics,
+            trend=tuple(point.lag for point in trend(lags.get(group.group_id, ()), gap_ms)),
         )
-        for each in watcher.groups.groups
-        if _is_visible(call, each)
+        for group in watcher.groups.groups
+        if _is_visible(call, group)
     )
     gaps = list_gaps(view, watcher.groups.gaps, watcher.topics.gaps)
     return GroupsPage(lines, view.measured_ms, visible_gaps(call, gaps))
@@ -152,5 +152,5 @@ async def _delete(target: Target, plan: GroupDeletionPlan) -> GroupDeletionPlan:
 
 def _is_visible(call: ApiCall, group: GroupDetails) -> bool:
     return call.may_describe("GROUP", group.group_id) and all(
-        call.may_describe("TOPIC", each) for each in group.topics
+        call.may_describe("TOPIC", topic) for topic in group.topics
     )

@@ -33,9 +33,9 @@ async def preview_cancellation(call: ApiCall, given: _Cancellation) -> PlanPrevi
 
 async def _cancel(target: Target, plan: MoveList) -> MoveList:
     """Cancel the previewed moves. Returns the moves that had not finished."""
-    previewed = {each.key: each for each in plan.moves}
-    moves = [each for each in await ongoing_moves(target) if each.key in previewed]
-    if any(each != previewed[each.key] for each in moves):
+    previewed = {move.key: move for move in plan.moves}
+    moves = [move for move in await ongoing_moves(target) if move.key in previewed]
+    if any(move != previewed[move.key] for move in moves):
         reason = "a partition's replicas have changed since the preview"
         raise OperationError(FailureKind.CONFLICT, reason, "Nothing was cancelled. Make a new preview.")
     if moves:

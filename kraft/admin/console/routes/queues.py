@@ -107,11 +107,12 @@ async def get_queues(call: ApiCall, given: SampleChoice) -> QueuesPage:
     gap_ms = sample_times(view).gap_ms
     lines = tuple(
         QueueLine(
-            **{name: getattr(each, name) for name in QueueSummary.__struct_fields__},
-            trend=tuple(point.lag for point in trend(depths.get(each.name, ()), gap_ms)),
+            **{name: getattr(visible_queue, name) for name in QueueSummary.__struct_fields__},
+            trend=tuple(point.lag for point in trend(depths.get(visible_queue.name, ()), gap_ms)),
         )
-        for each in (_visible_part(call, queue) for queue in watcher.queues.queues)
-        if call.may_describe("GROUP", each.name) and all(call.may_describe("TOPIC", it) for it in each.topics)
+        for visible_queue in (_visible_part(call, queue) for queue in watcher.queues.queues)
+        if call.may_describe("GROUP", visible_queue.name)
+        and all(call.may_describe("TOPIC", topic) for topic in visible_queue.topics)
     )
     gaps = (*list_gaps(view, watcher.groups.gaps, watcher.topics.gaps), *watcher.queues.gaps)
     return QueuesPage(lines, view.measured_ms, visible_gaps(call, dict.fromkeys(gaps)))
@@ -139,7 +140,7 @@ async def get_depth(call: ApiCall, given: _SomeTopics) -> DepthList:
     """
     queue = queue_of(await share_group(call.target, given.queue))
     call.require_on_topics(AclOperation.DESCRIBE, queue.topics, "queue")
-    topics = [each for each in await fetch_topics(call.target) if call.may_describe("TOPIC", each.name)]
+    topics = [topic for topic in await fetch_topics(call.target) if call.may_describe("TOPIC", topic.name)]
     reader = call.console.sampling.delay_topics
     only = [given.topic] if given.topic else []
     found = await read_depths(call.target, reader, [queue], topics, DELAY_TOPIC_SECONDS, only=only)
@@ -170,7 +171,7 @@ async def preview_task_cancellation(call: ApiCall, given: _TaskIds) -> PlanPrevi
     plan = TaskCancellation((), ())
     if given.ids:
         plan = await plan_cancellation(reader, topics, TaskChoice(frozenset(given.ids)), SCAN_SECONDS)
-    call.require_on_topics(AclOperation.WRITE, {each.delay_topic for each in plan.tasks}, "queue")
+    call.require_on_topics(AclOperation.WRITE, {task.delay_topic for task in plan.tasks}, "queue")
     return call.preview(plan, partial(apply_cancellation, reader))
 
 
@@ -204,7 +205,7 @@ async def _readable_delay_topics(call: ApiCall, given: _SomeTopics) -> list[Cach
     group = await share_group(call.target, given.queue)
     call.require_on_topics(AclOperation.DESCRIBE, group.topics, "queue")
     topics = await find_delay_topics(call.target, group, [given.topic] if given.topic else [])
-    call.require_on_topics(AclOperation.READ, (each.name for each in topics), "queue")
+    call.require_on_topics(AclOperation.READ, (topic.name for topic in topics), "queue")
     return topics
 
 
@@ -215,5 +216,5 @@ def _visible_part(call: ApiCall, queue: QueueDetails) -> QueueDetails:
         topic is None or call.may_describe("TOPIC", topic.name)
     ):
         return queue
-    partitions = tuple(replace(each, dead_letter_problem="") for each in queue.partitions)
+    partitions = tuple(replace(partition, dead_letter_problem="") for partition in queue.partitions)
     return replace(queue, settings={}, dead_letters=None, are_settings_known=False, partitions=partitions)

@@ -51,7 +51,7 @@ def list_gaps(view: ClusterView, own: tuple[str, ...], others: tuple[str, ...]) 
     """The gaps of a view, without those that concern only the other list."""
     return [
         view.error and without_flags(view.error),
-        *(each for each in view.gaps if each in own or each not in others),
+        *(gap for gap in view.gaps if gap in own or gap not in others),
     ]
 
 

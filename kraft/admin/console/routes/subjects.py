@@ -82,8 +82,10 @@ async def get_subjects(call: ApiCall, given: _Subjects) -> SubjectList:
     is_visible = await _visibility(call)
     with call.console.examinations:
         found = await list_subjects(call.target, given.topic and f"{given.topic}-*")
-    chosen = (each for each in found.subjects if not given.topic or each.name in _subjects_of(given.topic))
-    return replace(found, subjects=tuple(each for each in chosen if is_visible(each.name)))
+    chosen = (
+        subject for subject in found.subjects if not given.topic or subject.name in _subjects_of(given.topic)
+    )
+    return replace(found, subjects=tuple(subject for subject in chosen if is_visible(subject.name)))
 
 
 async def get_subject(call: ApiCall, given: _OneSubject) -> SubjectDetail:
@@ -94,7 +96,8 @@ async def get_subject(call: ApiCall, given: _OneSubject) -> SubjectDetail:
     async with _seeing(call, given.subject) as is_visible:
         found = await describe_subject(call.target, given.subject, given.version)
     return replace(
-        found, referenced_by=tuple(each for each in found.referenced_by if is_visible(each.subject))
+        found,
+        referenced_by=tuple(referrer for referrer in found.referenced_by if is_visible(referrer.subject)),
     )
 
 
@@ -120,8 +123,8 @@ async def preview_registration(call: ApiCall, given: _NewSchema) -> PlanPreview[
         raise ApiError(403, "denied", reason, "Use `kraft schemas register` with your own login.")
     call.require(ResourceAction(AclOperation.WRITE, "TOPIC", topic_of(subject)))
     references = tuple(map(parse_reference, given.references))
-    async with _seeing(call, subject, *(each.subject for each in references)):
-        references = tuple([await find_reference(target, subject, each) for each in references])
+    async with _seeing(call, subject, *(reference.subject for reference in references)):
+        references = tuple([await find_reference(target, subject, reference) for reference in references])
     schema = SchemaText(SCHEMA_TYPES[given.format], tidied(given.schema), references=references)
     with call.console.examinations, translated():
         plan = await plan_registration(target, subject, schema)
@@ -156,7 +159,9 @@ async def _visibility(call: ApiCall) -> Callable[[str], bool]:
         )
     if call.may_describe("TOPIC", EVERY) and not await hidden_topics(call.target):
         return _everything
-    topics = (each.name for each in await fetch_topics(call.target) if call.may_describe("TOPIC", each.name))
+    topics = (
+        topic.name for topic in await fetch_topics(call.target) if call.may_describe("TOPIC", topic.name)
+    )
     return {subject for topic in topics for subject in _subjects_of(topic)}.__contains__
 
 

@@ -101,19 +101,19 @@ async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:
     """
     view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
-    topics = tuple(each for each in watcher.topics.topics if call.may_describe("TOPIC", each.name))
+    topics = tuple(topic for topic in watcher.topics.topics if call.may_describe("TOPIC", topic.name))
     rates = watcher.traffic.topic_rates
     gap_ms = sample_times(view).gap_ms
     trends = {
-        each.name: [point.records_per_second for point in trend(rates.get(each.name, ()), gap_ms)]
-        for each in topics
-        if each.written
+        topic.name: [point.records_per_second for point in trend(rates.get(topic.name, ()), gap_ms)]
+        for topic in topics
+        if topic.written
     }
     busy = {name: points for name, points in trends.items() if any(points)}
     gaps = list_gaps(view, watcher.topics.gaps, watcher.groups.gaps)
     may_see_mirrors = call.may(ResourceAction(AclOperation.DESCRIBE, "CLUSTER"))
     known = watcher.mirrored if may_see_mirrors else {}
-    mirrored = {each.name: known[each.name] for each in topics if each.name in known}
+    mirrored = {topic.name: known[topic.name] for topic in topics if topic.name in known}
     return TopicsPage(topics, busy, view.measured_ms, visible_gaps(call, gaps), mirrored)
 
 
@@ -130,16 +130,16 @@ async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:
     view = await call.console.sampling.view()
     watcher = call.console.sampling.watcher
     groups = tuple(
-        ReadingGroup.of(within_topic(each, given.topic))
-        for each in watcher.groups.groups
-        if given.topic in each.topics and call.may_describe("GROUP", each.group_id)
+        ReadingGroup.of(within_topic(group, given.topic))
+        for group in watcher.groups.groups
+        if given.topic in group.topics and call.may_describe("GROUP", group.group_id)
     )
     return TopicPage(
         **asdict(detail),
         rates=tuple(watcher.traffic.topic_rates.get(given.topic, ())),
         groups=groups,
         hides_groups=HIDDEN_GROUPS in watcher.groups.gaps,
-        down=tuple(each.node_id for each in view.overview.brokers if each.state != "up"),
+        down=tuple(broker.node_id for broker in view.overview.brokers if broker.state != "up"),
         times=sample_times(view),
     )
 

@@ -41,10 +41,10 @@ async def get_transactions(call: ApiCall, given: _Transactions) -> TransactionsP
     """
     found = await list_transactions(call.target, only_open=given.only_open)
     visible = tuple(
-        each
-        for each in found.transactions
-        if call.may_describe("TRANSACTIONAL_ID", each.transactional_id)
-        and all(call.may_describe("TOPIC", topic) for topic in each.partitions)
+        transaction
+        for transaction in found.transactions
+        if call.may_describe("TRANSACTIONAL_ID", transaction.transactional_id)
+        and all(call.may_describe("TOPIC", topic) for topic in transaction.partitions)
     )
     gaps = visible_gaps(call, await hidden_transactions(call.target) + found.gaps)
     return TransactionsPage(visible, gaps, now_ms=SystemClock().wall_ms())

@@ -66,7 +66,7 @@ async def preview_user_deletion(call: ApiCall, given: _OneUser) -> PlanPreview[U
 
 
 async def _names(call: ApiCall) -> set[str]:
-    return {each.user for each in await users.list_credentials(call.target)}
+    return {credential.user for credential in await users.list_credentials(call.target)}
 
 
 async def _set_password(call: ApiCall, given: _Password) -> PasswordPlan:

@@ -124,7 +124,7 @@ class ConsumerMembership(BaseMembership):
             rebalance_timeout_ms=int(self._options.rebalance_timeout * 1000),
             subscribed_topic_names=list(self._topics),
             topic_partitions=[
-                ConsumerGroupHeartbeatRequest.TopicPartitions(*each) for each in claimed.items()
+                ConsumerGroupHeartbeatRequest.TopicPartitions(*topic_claim) for topic_claim in claimed.items()
             ],
         )
 
@@ -144,7 +144,7 @@ class ConsumerMembership(BaseMembership):
         if response.assignment is not None:
             topics = response.assignment.topic_partitions
             target = frozenset(
-                (each.topic_id, n) for each in topics if each.topic_id for n in each.partitions
+                (topic.topic_id, n) for topic in topics if topic.topic_id for n in topic.partitions
             )
             if target != self._target:
                 self._target = target

@@ -106,9 +106,9 @@ def committed_topics(
 ) -> list[CommittedTopic]:
     """The topics of an OffsetCommit request. The topic ids prevent a commit to a recreated topic."""
     topics: dict[tuple[str, bytes], list[CommittedPartition]] = {}
-    for each, found in positions.items():
-        committed = CommittedPartition(each.partition, found.offset, found.epoch, "")
-        topics.setdefault((each.topic, topic_id(each) or b""), []).append(committed)
+    for partition, found in positions.items():
+        committed = CommittedPartition(partition.partition, found.offset, found.epoch, "")
+        topics.setdefault((partition.topic, topic_id(partition) or b""), []).append(committed)
     return [
         CommittedTopic(name, UUID(bytes=raw_id) if any(raw_id) else None, partitions)
         for (name, raw_id), partitions in topics.items()
@@ -140,12 +140,15 @@ async def fetch_commits(
         ApiKey.OFFSET_FETCH, request, _offset_fetch_error, options.commit_timeout
     )
     return {
-        TopicPartition(topic.name, each.partition_index): CommittedPartition(
-            each.partition_index, each.committed_offset, each.committed_leader_epoch, each.metadata
+        TopicPartition(topic.name, partition.partition_index): CommittedPartition(
+            partition.partition_index,
+            partition.committed_offset,
+            partition.committed_leader_epoch,
+            partition.metadata,
         )
         for topic in response.groups[0].topics
-        for each in topic.partitions
-        if each.committed_offset >= 0
+        for partition in topic.partitions
+        if partition.committed_offset >= 0
     }
 
 
@@ -153,5 +156,10 @@ def _offset_fetch_error(response: OffsetFetchResponse) -> ErrorCode:
     (group,) = response.groups
     if group.error_code:
         return ErrorCode.of(group.error_code)
-    codes = (each.error_code for topic in group.topics for each in topic.partitions if each.error_code)
+    codes = (
+        partition.error_code
+        for topic in group.topics
+        for partition in topic.partitions
+        if partition.error_code
+    )
     return ErrorCode.of(next(codes, 0))

@@ -23,11 +23,12 @@ def assign_sticky(
 ) -> dict[str, Assignment]:
     """Compute the assignment of each member id. `partitions` has the partition count of each topic."""
     readers = {
-        topic: [each for each in sorted(members) if topic in members[each].topics] for topic in partitions
+        topic: [member for member in sorted(members) if topic in members[member].topics]
+        for topic in partitions
     }
     owners = {
         (topic, index): member_id
-        for member_id in sorted(members, key=lambda each: (members[each].generation, each))
+        for member_id in sorted(members, key=lambda member: (members[member].generation, member))
         for topic, indexes in members[member_id].owned
         for index in indexes
     }
@@ -47,7 +48,9 @@ def assign_sticky(
 def _balance(
     wanted: list[_Partition], readers: Mapping[str, list[str]], owners: Mapping[_Partition, str]
 ) -> dict[_Partition, str]:
-    holders = {each: owners[each] for each in wanted if owners.get(each) in readers[each[0]]}
+    holders = {
+        candidate: owners[candidate] for candidate in wanted if owners.get(candidate) in readers[candidate[0]]
+    }
     held: dict[str, list[_Partition]] = {member: [] for members in readers.values() for member in members}
 
     def load(member_id: str) -> int:
@@ -61,7 +64,7 @@ def _balance(
                     return partition, taker
         return None
 
-    for partition in sorted(wanted, key=lambda each: each not in holders):
+    for partition in sorted(wanted, key=lambda candidate: candidate not in holders):
         if partition not in holders:
             holders[partition] = min(readers[partition[0]], key=load)
         held[holders[partition]].append(partition)

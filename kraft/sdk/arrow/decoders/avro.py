@@ -147,7 +147,9 @@ class AvroDecoder(SchemaDecoder):
             return map_shape(_PLAIN["string"], self._shape(full["values"], (*outer, "")))
         if kind == "array":
             return list_shape(self._shape(full["items"], (*outer, "")))
-        fields = {each["name"]: self._shape(each["type"], (*outer, full["name"])) for each in full["fields"]}
+        fields = {
+            field["name"]: self._shape(field["type"], (*outer, full["name"])) for field in full["fields"]
+        }
         hints = {field["name"]: self._hints(field, _first_name(full)) for field in full["fields"]}
         return struct_shape(fields, dict.get, hints)
 
@@ -173,12 +175,12 @@ class AvroDecoder(SchemaDecoder):
                 plain=lambda value: only.plain(value[1] if isinstance(value, tuple) else value),
                 is_fast=only.is_fast and len(branches) == 2,
             )
-        if not present or any(self._schema.types.expand(each)["type"] != "record" for each in present):
+        if not present or any(self._schema.types.expand(branch)["type"] != "record" for branch in present):
             return _AS_JSON._replace(plain=lambda value: as_text(_without_branch_names(value)))
         names = [branch_name(branch) for branch in present]
         is_unique = len(set(map(short_name, names))) == len(names)
         labels = {(short_name(name) if is_unique else _flat(name)): _flat(name) for name in names}
-        fields = {label: self._shape(each, outer) for label, each in zip(labels, present, strict=True)}
+        fields = {label: self._shape(branch, outer) for label, branch in zip(labels, present, strict=True)}
         shape = struct_shape(fields, lambda value, label: value[1] if value[0] == labels[label] else None)
         return shape._replace(is_fast=False)
 

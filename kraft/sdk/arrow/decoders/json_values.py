@@ -82,7 +82,9 @@ class JsonDecoder(Decoder):
         if not kind or _count(kind) > _most_fields(bodies[0].as_py()):
             return None
         objects = parse_objects(bodies, _arrow_type(kind), others="error")
-        has_nan = any(pa.types.is_floating(it.type) and pc.is_nan(it).true_count for it in leaves(objects))
+        has_nan = any(
+            pa.types.is_floating(leaf.type) and pc.is_nan(leaf).true_count for leaf in leaves(objects)
+        )
         return None if has_nan or may_be_rounded(objects) else _refined(objects, self._declared.meanings)
 
     def reference(self, bodies: pa.Array, rows: Sequence[int]) -> Iterator[DecodedRows]:
@@ -287,7 +289,11 @@ def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
             return walk(target, document, outer)
         options = node.get("oneOf") or node.get("anyOf") or node.get("allOf")
         if isinstance(options, list) and "properties" not in node:
-            present = [it for it in options if not (isinstance(it, dict) and it.get("type") == "null")]
+            present = [
+                option
+                for option in options
+                if not (isinstance(option, dict) and option.get("type") == "null")
+            ]
             return walk(present[0], document, outer) if len(present) == 1 else Declared()
         budget.spend()
         if isinstance(properties := node.get("properties"), dict) and properties:
@@ -302,7 +308,11 @@ def declared_by(text: str, referenced: Mapping[str, str]) -> Declared:
             item = walk(entries[0], document, outer) if len(entries) == 1 else Declared()
             return Declared(MapOf(item.kind or str), [item.meanings])
         types = node.get("type")
-        names = [str(it) for it in (types if isinstance(types, list) else [types]) if it != "null"]
+        names = [
+            str(type_name)
+            for type_name in (types if isinstance(types, list) else [types])
+            if type_name != "null"
+        ]
         if names == ["array"]:
             item = walk(node.get("items"), document, outer)
             return Declared([item.kind], [item.meanings])

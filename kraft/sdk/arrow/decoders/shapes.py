@@ -70,7 +70,7 @@ def struct_of(
 ) -> pa.Array:
     """A struct array that is null where `like` is null. `metadata` has that of each field."""
     if not columns:
-        return pa.array([{} if it else None for it in like.is_valid().to_pylist()], pa.struct([]))
+        return pa.array([{} if is_valid else None for is_valid in like.is_valid().to_pylist()], pa.struct([]))
     mask = like.is_null() if like.null_count else None
     fields = [
         pa.field(name, part.type, metadata=(metadata or {}).get(name)) for name, part in columns.items()

@@ -60,8 +60,10 @@ class ReplayDestinations:
             response = await self._cluster.call_any(ApiKey.DESCRIBE_TOPIC_PARTITIONS, request)
         except (KafkaError, *CONNECTION_FAILURES):
             return False
-        granted = (each.topic_authorized_operations for each in response.topics)
-        return any(each > 0 and not each & 1 << AclOperation.DESCRIBE_CONFIGS for each in granted)
+        granted = (described.topic_authorized_operations for described in response.topics)
+        return any(
+            operations > 0 and not operations & 1 << AclOperation.DESCRIBE_CONFIGS for operations in granted
+        )
 
 
 def audience_text(addressees: Collection[set[str]]) -> str | None:

@@ -47,7 +47,7 @@ class FailedRecords:
     def others(self, partition: int, letter: DecodedRecord) -> list[Failure]:
         """The other dead letters of the same record."""
         failures = self._failures.get(_identity(letter) or b"", ())
-        return [each for each in failures if each[:2] != (partition, letter.offset)]
+        return [failure for failure in failures if failure[:2] != (partition, letter.offset)]
 
 
 def _identity(letter: DecodedRecord) -> bytes | None:

@@ -31,7 +31,7 @@ class ReplayMarks:
     def __init__(self, spans: Iterable[range] = ()) -> None:
         self._edges: list[int] = []
         """The start and the stop of each run of marked offsets, ascending."""
-        for span in sorted(filter(None, spans), key=lambda each: each.start):
+        for span in sorted(filter(None, spans), key=lambda span: span.start):
             if self._edges and span.start <= self._edges[-1]:
                 self._edges[-1] = max(self._edges[-1], span.stop)
             else:

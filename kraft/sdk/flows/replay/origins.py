@@ -86,4 +86,4 @@ class ReplayOrigins:
                 if error.code.retriable:
                     raise
                 return set()
-        return {split_priority(each.topic_name)[0] for each in response.groups[0].topics}
+        return {split_priority(topic.topic_name)[0] for topic in response.groups[0].topics}

@@ -178,7 +178,7 @@ class DeadLetterReplay:
         self._size = 0
         self._acknowledged.clear()
         records = await self._write(queued)
-        self.sent.update(each.topic for each in records)
+        self.sent.update(record.topic for record in records)
         self.stored += self._acknowledged if records else ()
         self._empty_spans.clear()
 
@@ -194,10 +194,14 @@ class DeadLetterReplay:
             try:
                 await self._take_over()
                 await self._fetch_marks(len(self.marks))
-                if may_be_committed and all(self.is_replayed(each.letter) for each in chosen):
+                if may_be_committed and all(
+                    self.is_replayed(queued_letter.letter) for queued_letter in chosen
+                ):
                     break
                 chosen = self._merged(queued)
-                if any(each.others for each in chosen) and not self._has_room(queued, chosen):
+                if any(queued_letter.others for queued_letter in chosen) and not self._has_room(
+                    queued, chosen
+                ):
                     chosen = self._merged(queued, takes_along=False)
                 is_writing = True
                 may_be_committed = False
@@ -206,7 +210,9 @@ class DeadLetterReplay:
             except KafkaError as error:
                 may_be_committed |= is_writing and isinstance(error, OutcomeUnknownError)
                 # A mark from an earlier replay cannot show the outcome of this commit.
-                if may_be_committed and any(each.again and self.is_replayed(each.letter) for each in chosen):
+                if may_be_committed and any(
+                    queued_letter.again and self.is_replayed(queued_letter.letter) for queued_letter in chosen
+                ):
                     raise
                 if isinstance(error, UnknownTopicError) or not is_transient(error) or now() > deadline:
                     raise explain_failure(error, f"Cannot replay {self.topic!r}. ") from None
@@ -230,8 +236,8 @@ class DeadLetterReplay:
             own = Failure.of_letter(letter.partition, letter.record)
             if is_due(own, again=again):
                 candidates = self._failed.others(letter.partition, letter.record) if takes_along else ()
-                others = tuple(each for each in candidates if is_due(each, again=again))
-                taken.update(each[:2] for each in (own, *others))
+                others = tuple(candidate for candidate in candidates if is_due(candidate, again=again))
+                taken.update(copy[:2] for copy in (own, *others))
                 chosen.append(
                     QueuedLetter(letter, self._addressed(letter, outgoing, (own, *others)), again, others)
                 )
@@ -245,7 +251,7 @@ class DeadLetterReplay:
         topic = outgoing.topic
         if origin is None or origin.topic != topic:
             return outgoing
-        groups = self.destinations.addressees(topic, [each.group for each in failures])
+        groups = self.destinations.addressees(topic, [failure.group for failure in failures])
         address = address_headers(topic, groups) if groups else ()
         return outgoing._replace(headers=[*(outgoing.headers or ()), *address])
 
@@ -254,22 +260,22 @@ class DeadLetterReplay:
             if others:
                 self._sent_letters |= {
                     (letter.partition, letter.record.offset),
-                    *(each[:2] for each in others),
+                    *(failure[:2] for failure in others),
                 }
-        return [each.outgoing for each in chosen]
+        return [queued_letter.outgoing for queued_letter in chosen]
 
     def _marks_after(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> dict[int, ReplayMarks]:
         spans = {partition: [*self._empty_spans[partition]] for partition in self.marks}
-        for each in queued:
-            spans[each.letter.partition].append(each.letter.span)
-        for partition, offset, _ in chain.from_iterable(each.others for each in chosen):
+        for queued_letter in queued:
+            spans[queued_letter.letter.partition].append(queued_letter.letter.span)
+        for partition, offset, _ in chain.from_iterable(queued_letter.others for queued_letter in chosen):
             spans[partition].append(range(offset, offset + 1))
         return {partition: marks.with_spans(spans[partition]) for partition, marks in self.marks.items()}
 
     def _has_room(self, queued: list[QueuedLetter], chosen: list[QueuedLetter]) -> bool:
         """Half of the room stays free, so that the replay's later commits fit too."""
         marks = self._marks_after(queued, chosen).values()
-        return all(len(each.metadata()) <= MAX_METADATA // 2 for each in marks)
+        return all(len(mark.metadata()) <= MAX_METADATA // 2 for mark in marks)
 
     async def _take_over(self) -> None:
         """A client that may use only the ids of its own `transactional_id` gets one of those."""
@@ -291,20 +297,20 @@ class DeadLetterReplay:
             if len(text := marks.metadata()) <= MAX_METADATA:
                 offsets[partition] = marks.first_unmarked
                 metadata[partition] = text
-            elif not all(each.again for each in chosen):
+            elif not all(queued_letter.again for queued_letter in chosen):
                 raise UsageError(
                     f"Too many replayed dead letters of {self.topic}-{index} lie between others to be "
                     "remembered. Replay the others too, or truncate the topic."
                 )
         self._acknowledged.clear()
-        records = [each.outgoing for each in chosen]
+        records = [queued_letter.outgoing for queued_letter in chosen]
         await self._writer.write(records, (offsets, GroupMetadata(self._group)), self._check_topic, metadata)
 
     async def _check_topic(self) -> None:
         """A commit names no topic id, and would mark the dead letters of a recreated topic."""
         with explained():
             found = describe_topics(await self._runtime.cluster.metadata([self.topic]))
-        if any(each.topic_id != self._topic_id for each in found):
+        if any(topic.topic_id != self._topic_id for topic in found):
             raise UnknownTopicError("The topic was deleted and created again. Start another replay.")
 
     async def close(self) -> None:

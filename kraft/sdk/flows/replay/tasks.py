@@ -30,7 +30,7 @@ class TaskReader:
         try:
             while True:
                 for fetched in fetcher.take(1):
-                    return next((each for each in fetched.records if each.offset == offset), None)
+                    return next((record for record in fetched.records if record.offset == offset), None)
                 if fetcher.positions.get(partition, offset) != offset:
                     return None
                 fetcher.start()

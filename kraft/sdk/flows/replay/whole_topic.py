@@ -37,12 +37,14 @@ async def replay_topic[K, V](
     async def chosen() -> AsyncGenerator[tuple[Letter, Origin | str]]:
         """Read the topic, and yield the dead letters to send, each with its origin or else the target."""
         await reader.seek("earliest")
-        log_starts = {each.partition: offset for each, offset in reader.positions.items()}
+        log_starts = {partition.partition: offset for partition, offset in reader.positions.items()}
         for partition, start in log_starts.items():
             await reader.seek(
                 start if again else max(start, replay.marks[partition].first_unmarked), partition
             )
-        replay.begin({each.partition: offset for each, offset in reader.positions.items()}, log_starts)
+        replay.begin(
+            {partition.partition: offset for partition, offset in reader.positions.items()}, log_starts
+        )
         async for found in reader:
             record = DecodedRecord(
                 found.offset, found.timestamp, found.raw_key, found.raw_value, list(found.headers)
