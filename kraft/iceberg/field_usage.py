@@ -202,7 +202,9 @@ class FieldUsage:
         """Evaluate the outermost expressions within a part of the tree."""
         if isinstance(node, dict) and "class" in node:
             return [self._evaluate(node, scope)]
-        parts = node.values() if isinstance(node, dict) else node if isinstance(node, list) else ()
+        if not isinstance(node, dict | list):
+            return []
+        parts = node.values() if isinstance(node, dict) else node
         return [fields for part in parts for fields in self._evaluate_all(part, scope)]
 
     def _evaluate(self, node: SyntaxNode, scope: _Scope) -> _Fields:

@@ -41,9 +41,15 @@ def _protobuf_field(message: Any, field: Any) -> object:
 def inferred_columns(values: Sequence[object]) -> NamedArrays:
     """A column for each key of the values that are objects, and the column `value` for other values."""
     rows: list[Any] = msgspec.to_builtins(values, builtin_types=_NATIVE, str_keys=True, enc_hook=_described)
-    rows = [row if isinstance(row, dict) else {} if row is None else {"value": row} for row in rows]
+    rows = [_as_object(row) for row in rows]
     names = dict.fromkeys(name for row in rows for name in row)
     return {name: inferred_array([row.get(name) for row in rows]) for name in names}
+
+
+def _as_object(row: object) -> dict[str, object]:
+    if isinstance(row, dict):
+        return row
+    return {} if row is None else {"value": row}
 
 
 def inferred_array(items: Sequence[object]) -> pa.Array:

@@ -264,7 +264,13 @@ class TaskFeed[K, V]:
         assert self._member is not None
         partitions = len(self._member.assignment)
         error = self._member.error
-        state: ReaderState = "failed" if error else "reading" if partitions else "joining"
+        state: ReaderState
+        if error:
+            state = "failed"
+        elif partitions:
+            state = "reading"
+        else:
+            state = "joining"
         problem = None if error is None else f"queue {self.name} has failed: {error}"
         return ReaderHealth(self.topic_names, self.name, state, partitions, None), problem
 

@@ -67,7 +67,12 @@ class AsyncBackgroundHandler:
         runtime.on_close(self._stop, early=True)
 
     def __repr__(self) -> str:
-        state = "running" if self.is_running else "closed" if self._error is None else f"died: {self._error}"
+        if self.is_running:
+            state = "running"
+        elif self._error is None:
+            state = "closed"
+        else:
+            state = f"died: {self._error}"
         return f"<{self._name}, {state}>"
 
     @property
