@@ -159,7 +159,14 @@ def options_of(connection: Any) -> TransportOptions:
                 "max_message_bytes exceeds max_request_size or buffer_memory. Remove those two options."
             )
     return TransportOptions(
-        settings, namespace, group, partitions, replicas, topic_config, confirms, **sending
+        settings=settings,
+        namespace=namespace,
+        group=group,
+        partitions=partitions,
+        replicas=replicas,
+        topic_config=topic_config,
+        confirm_publish=confirms,
+        **sending,
     )
 
 

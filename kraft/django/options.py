@@ -73,7 +73,17 @@ def checked_options(alias: str, options: Mapping[str, Any]) -> BackendOptions:
     file = given.pop("settings_file", None)
     settings = _DEFAULTS | parse_settings(Path(file) if file else {}, given)
     queue_settings(settings, "", namespace, group)  # checks the values
-    return BackendOptions(alias, settings, namespace, group, partitions, replicas, config, sending, importing)
+    return BackendOptions(
+        alias=alias,
+        settings=settings,
+        namespace=namespace,
+        group=group,
+        partitions=partitions,
+        replicas=replicas,
+        topic_config=config,
+        send_timeout=sending,
+        import_timeout=importing,
+    )
 
 
 def queue_problem(queue: str) -> str | None:

@@ -103,13 +103,13 @@ class CheckpointWriter:
         if not is_current or self._batches < self._interval or producers.incomplete:
             return None
         checkpoint = RecoveryCheckpoint(
-            segment.base_offset,
-            (*self._spans, Span(self._start, self._end, segment.next_offset, self._checksum)),
-            segment.largest_timestamp,
-            segment.indexes.encode(),
-            tuple(segment.aborted),
-            tuple(epochs.entries),
-            tuple(map(summary_of, producers)),
+            base_offset=segment.base_offset,
+            spans=(*self._spans, Span(self._start, self._end, segment.next_offset, self._checksum)),
+            largest_timestamp=segment.largest_timestamp,
+            indexes=segment.indexes.encode(),
+            aborted=tuple(segment.aborted),
+            epochs=tuple(epochs.entries),
+            producers=tuple(map(summary_of, producers)),
         )
         self._begin(segment.base_offset, segment.size)
         return partial(_write, checkpoint)

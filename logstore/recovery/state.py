@@ -145,7 +145,13 @@ class ProducerReplay:
                     self._snapshots.save(segment.base_offset, self.states)
             found: list[AbortedTransaction] = []
             yield from replay_range(
-                self.states, (segment,), self._facts, start, end, self._expiry, found.append
+                states=self.states,
+                segments=(segment,),
+                facts=self._facts,
+                start=start,
+                end=end,
+                expiry=self._expiry,
+                on_abort=found.append,
             )
             is_rebuilt = (
                 segment.aborted.is_lost and start <= segment.base_offset and not self.states.incomplete

@@ -135,15 +135,15 @@ def summarize(content: LogContent) -> LogSummary | None:
     entries = content.epochs.entries
     epochs = tuple(entry for entry in entries if entry.start_offset < content.end_offset)
     return LogSummary(
-        stamp,
-        tuple(segments),
-        checksum,
-        active.indexes.encode() if active.size <= SMALL_SEGMENT else None,
-        active.may_have_index,
-        epochs,
-        content.epochs_unsaved or len(epochs) < len(entries),
-        tuple(map(summary_of, content.producers)),
-        content.purges.end,
+        stamp=stamp,
+        segments=tuple(segments),
+        checksum=checksum,
+        indexes=active.indexes.encode() if active.size <= SMALL_SEGMENT else None,
+        may_have_index=active.may_have_index,
+        epochs=epochs,
+        epochs_unsaved=content.epochs_unsaved or len(epochs) < len(entries),
+        producers=tuple(map(summary_of, content.producers)),
+        purged_to=content.purges.end,
     )
 
 
@@ -208,13 +208,13 @@ def restore(
     epochs = EpochCache(summary.epochs)
     inherited = list(segments)
     return LoadedLog(
-        files,
-        segments,
-        epochs,
-        producers,
-        None,
-        [],
-        inherited,
-        summary.purged_to,
-        summary.epochs_unsaved,
+        files=files,
+        segments=segments,
+        epochs=epochs,
+        producers=producers,
+        recovered=None,
+        unsynced=[],
+        inherited=inherited,
+        purged_to=summary.purged_to,
+        epochs_unsaved=summary.epochs_unsaved,
     )

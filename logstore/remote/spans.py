@@ -127,12 +127,12 @@ def page_of(spans: Sequence[Span], add: AddExtent) -> Span:
     """A new index page for neighbouring spans of one height."""
     aborted_from = (span.aborted_from for span in spans if span.aborted_from is not None)
     return Span(
-        spans[0].base_offset,
-        spans[-1].next_offset,
-        sum(span.size for span in spans),
-        max(span.max_timestamp for span in spans),
-        max(span.written_ms for span in spans),
-        add(msgspec.msgpack.encode(spans)),
-        spans[0].height + 1,
-        min(aborted_from, default=None),
+        base_offset=spans[0].base_offset,
+        next_offset=spans[-1].next_offset,
+        size=sum(span.size for span in spans),
+        max_timestamp=max(span.max_timestamp for span in spans),
+        written_ms=max(span.written_ms for span in spans),
+        content=add(msgspec.msgpack.encode(spans)),
+        height=spans[0].height + 1,
+        aborted_from=min(aborted_from, default=None),
     )

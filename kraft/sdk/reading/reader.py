@@ -302,7 +302,13 @@ class TopicReader[K, V]:
         most = self._limit(max_records, least=1)
         self._give_up_iterating()
         self._handling = BatchHandling(
-            self.runtime, self._feed, self._policy, handler, concurrency, limit, most
+            runtime=self.runtime,
+            feed=self._feed,
+            policy=self._policy,
+            handler=handler,
+            concurrency=concurrency,
+            timeout=limit,
+            max_records=most,
         )
         await self._handling.run(
             until_end=switch_from_text("until_end", until_end) or self._until_end is not None

@@ -102,7 +102,13 @@ class Rerun:
             result = Path(folder, "result")
             output = Path(folder, "output")
             request = HistoryRequest(
-                name, seed, is_alone, self.outcomes, os.getpid(), str(result), self.is_script
+                name=name,
+                seed=seed,
+                is_alone=is_alone,
+                earlier=self.outcomes,
+                parent=os.getpid(),
+                result_path=str(result),
+                is_script=self.is_script,
             )
             with output.open("wb") as file:
                 code = subprocess.call(

@@ -72,13 +72,13 @@ def _hosted(
     sizes = {(replica.topic, replica.partition): replica.size for replica in stored}
     return (
         HostedReplica(
-            topic.name,
-            partition.index,
-            is_internal(topic),
-            None if partition.leader < 0 else partition.leader,
-            partition.replicas,
-            partition.isr,
-            sizes.get((topic.name, partition.index)),
+            topic=topic.name,
+            partition=partition.index,
+            internal=is_internal(topic),
+            leader=None if partition.leader < 0 else partition.leader,
+            replicas=partition.replicas,
+            isr=partition.isr,
+            size=sizes.get((topic.name, partition.index)),
         )
         for topic in topics
         for partition in topic.partitions

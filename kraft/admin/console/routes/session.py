@@ -70,17 +70,17 @@ async def get_session(call: ApiCall) -> ConsoleSession:
     """Show the cluster's name, and whether the console may write."""
     options = call.console.options
     return ConsoleSession(
-        call.console.name,
-        options.colour,
-        options.writable,
-        options.protected,
-        call.user.principal,
-        __version__,
-        options.how_to_enable_writes,
-        options.login is not None,
-        call.sessions is not None and call.sessions.of_cookie(call.cookie) is not None,
-        await _has_registry(call),
-        call.target.address.partition(",")[0] if options.is_behind_node else None,
+        name=call.console.name,
+        colour=options.colour,
+        writable=options.writable,
+        protected=options.protected,
+        principal=call.user.principal,
+        version=__version__,
+        how_to_enable_writes=options.how_to_enable_writes,
+        login=options.login is not None,
+        can_log_out=call.sessions is not None and call.sessions.of_cookie(call.cookie) is not None,
+        has_registry=await _has_registry(call),
+        address=call.target.address.partition(",")[0] if options.is_behind_node else None,
     )
 
 

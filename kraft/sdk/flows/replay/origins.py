@@ -58,7 +58,13 @@ class ReplayOrigins:
     async def _has_acls(self) -> bool:
         cluster = self._runtime.cluster
         request = DescribeAclsRequest(
-            ResourceType.TOPIC, self._topic, PatternType.LITERAL, None, None, ANY, ANY
+            resource_type_filter=ResourceType.TOPIC,
+            resource_name_filter=self._topic,
+            pattern_type_filter=PatternType.LITERAL,
+            principal_filter=None,
+            host_filter=None,
+            operation=ANY,
+            permission_type=ANY,
         )
         backoff = Backoff(cluster.options.retry)
         while True:
