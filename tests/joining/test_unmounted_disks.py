@@ -85,7 +85,9 @@ async def test_a_further_broker_waits_until_the_operator_accepts_the_loss(tmp_pa
         (line,) = (line for line in node.log().splitlines() if "broker.log_dirs_missing" in line)
         assert all(words in line for words in ("offline_partitions=1", "Mount the disk", "elect --unclean"))
 
-        await kraft(*finding["command"].split()[1:], "--execute", "--yes", TIMEOUT, *plain(node))
+        elect = *finding["command"].split()[1:], TIMEOUT, *plain(node)
+        assert "a missing log directory of broker 1001" in await kraft(*elect)
+        await kraft(*elect, "--execute", "--yes")
         await kraft("produce", "orders", "new", TIMEOUT, *plain(node))
         assert await stored(node, "orders") == ["new"]
         assert await waiting(node) == []

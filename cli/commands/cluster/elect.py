@@ -14,6 +14,7 @@ from kraft.admin.operations.cluster.elections import (
     NONE_ALIVE,
     ElectionPlan,
     apply_elections,
+    missing_disk_warnings,
     plan_elections,
     restart_empty_advice,
 )
@@ -55,6 +56,7 @@ async def elect(
         session.warn(*await hidden_topics(session.target))
     if unclean and plan.possible:
         session.warn("an unclean election loses the records that the new leader lacks")
+        session.warn(*await missing_disk_warnings(session.target, plan.possible))
         session.warn(*await uploaded_records_at_stake(session.target, plan.possible))
     action = f"elect {counted(len(plan.possible), 'leader')}"
     execute = not session.is_preview

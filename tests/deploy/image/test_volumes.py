@@ -20,7 +20,7 @@ from cli.image.volumes import (
 from kraft.server.config import ConfigError
 from tests.example_counts import scaled
 
-NONE, MEMORY, ANONYMOUS, MOUNTED = Volume
+NONE, MEMORY, ANONYMOUS, OF_POD, MOUNTED = Volume
 HOME = "/var/lib/kraft"
 KAFKA = "/var/lib/kafka/data"
 BITNAMI = "/bitnami/kafka/data"
@@ -130,8 +130,9 @@ def test_no_guess_chooses_and_no_new_node_passes_over_a_volume(
         assert other is None or other.path == used.path
     if not used.has_data:
         assert not any(each.has_data for each in (home, *others))
-        has_volume = any(each.volume is MOUNTED and not each.is_below_mount for each in (home, *others))
-        assert used.volume is MOUNTED or not has_volume or (used is wanted and used.is_on_volume)
+        of_user = MOUNTED, OF_POD
+        has_volume = any(place.volume in of_user and not place.is_below_mount for place in (home, *others))
+        assert used.volume in of_user or not has_volume or (used is wanted and used.is_on_volume)
 
 
 def test_a_directory_that_cannot_be_read_is_not_empty() -> None:

@@ -8,7 +8,9 @@ from msgspec.structs import replace
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
+from kraft.admin.operations.cluster.diagnosis import named_brokers
 from kraft.admin.operations.cluster.partitions import (
     decision_batches,
     indexes_by_topic,
@@ -17,7 +19,8 @@ from kraft.admin.operations.cluster.partitions import (
     wait_for_partitions,
 )
 from kraft.admin.operations.errors import check, invalid, refusal
-from kraft.admin.operations.requests import ask_controller, timeout_ms
+from kraft.admin.operations.requests import ask_controller, ask_knowing_brokers, timeout_ms
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import PartitionKey, fetch_topics, select_partitions
 from kraft.client.cluster import Partition
@@ -66,14 +69,39 @@ async def plan_elections(
         raise invalid("a partition can only be selected together with its topic", "Pass --topic.")
     described = await named_or_all_topics(target, topics)
     current = partitions_by_key(described)
+    is_any_offline = any(partition.leader < 0 for partition in current.values())
+    missing = await _missing_copies(target) if unclean and is_any_offline else {}
     elections = (
-        _unclean(key[0], current[key], target.cluster.brokers)
+        _unclean(key[0], current[key], target.cluster.brokers, missing.get(key, ()))
         if unclean
         else _preferred(key[0], current[key])
         for topic in described
         for key in select_partitions(topic, partitions)
     )
     return ElectionPlan(unclean, tuple(each for each in elections if each is not None))
+
+
+async def _missing_copies(target: Target) -> dict[PartitionKey, list[int]]:
+    """The brokers for whose missing log directories each partition waits, as far as the brokers tell."""
+    told = await ask_knowing_brokers(target, sorted(target.cluster.brokers), DESCRIBE_SPACE)
+    missing: dict[PartitionKey, list[int]] = {}
+    for space in told.responses.values():
+        for waiting in space.waiting:
+            missing.setdefault((waiting.topic, waiting.partition), []).append(waiting.broker)
+    return missing
+
+
+async def missing_disk_warnings(target: Target, elections: Sequence[PlannedElection]) -> list[str]:
+    """The warning if unclean elections would give up records that a mount may bring back."""
+    missing = await _missing_copies(target)
+    keys = missing.keys() & {(election.topic, election.partition) for election in elections}
+    if not keys:
+        return []
+    brokers = named_brokers({broker for key in keys for broker in missing[key]})
+    return [
+        f"a missing log directory of {brokers} has the records of {counted(len(keys), 'partition')}. "
+        "If that disk still exists, mount it and restart the broker instead"
+    ]
 
 
 async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
@@ -126,8 +154,11 @@ def _preferred(topic: str, partition: Partition) -> PlannedElection | None:
     return PlannedElection(topic, partition.index, leader, preferred)
 
 
-def _unclean(topic: str, partition: Partition, live: Collection[int]) -> PlannedElection | None:
+def _unclean(
+    topic: str, partition: Partition, live: Collection[int], without_log: Collection[int]
+) -> PlannedElection | None:
     if partition.leader >= 0:
         return None
-    candidate = next((each for each in partition.replicas if each in live), -1)
+    candidates = (replica for replica in partition.replicas if replica in live)
+    candidate = min(candidates, key=without_log.__contains__, default=-1)
     return PlannedElection(topic, partition.index, -1, candidate, NONE_ALIVE if candidate < 0 else None)
