@@ -102,18 +102,18 @@ class _CarefulWorker:
         client, queue, now, note = self._cluster.witness
         if self._is_stopping:
             member.limit = 0
-        for each in self._waiting.copy():
-            if self._is_stopping or each.is_lost:
-                self._waiting.remove(each)
-                member.settle(each, Outcome.GIVE_BACK)
-            elif each.is_held and self._running < SLOTS:
-                self._waiting.remove(each)
+        for delivery in self._waiting.copy():
+            if self._is_stopping or delivery.is_lost:
+                self._waiting.remove(delivery)
+                member.settle(delivery, Outcome.GIVE_BACK)
+            elif delivery.is_held and self._running < SLOTS:
+                self._waiting.remove(delivery)
                 self._running += 1
-                note(TaskBegan(client, now(), queue.group, each.partition.partition, each.offset))
+                note(TaskBegan(client, now(), queue.group, delivery.partition.partition, delivery.offset))
                 if self._accepts_early:
-                    member.settle(each, Outcome.ACCEPT)
+                    member.settle(delivery, Outcome.ACCEPT)
                 seconds = 7.0 if self._rng.random() < LONG_TASKS else self._rng.choice((0.0, 0.3, 1.5))
-                asyncio.get_running_loop().call_later(seconds, self._end_task, member, each)
+                asyncio.get_running_loop().call_later(seconds, self._end_task, member, delivery)
 
     def _end_task(self, member: ShareMember, delivery: Delivery) -> None:
         self._running -= 1
@@ -128,7 +128,7 @@ async def drain(cluster: TappedCluster, rng: random.Random) -> None:
     async with Consumer(cluster, ConsumerOptions(committed_only=False)) as consumer:
         ends = await consumer.offsets(partitions, LATEST)
         async with _membership(cluster, rng, 500, _finish) as starts:
-            left = {each.partition: end for each, end in ends.items() if end}
+            left = {partition.partition: end for partition, end in ends.items() if end}
             while left:
                 await asyncio.sleep(INQUIRY_PAUSE / 4)
                 reached = await starts()
@@ -165,7 +165,7 @@ class _Starts:
             )
         except KafkaError:
             return {}
-        parts = [part for each in response.groups[0].topics for part in each.partitions]
+        parts = [part for described in response.groups[0].topics for part in described.partitions]
         starts = {part.partition_index: part.start_offset for part in parts if not part.error_code}
         for index, offset in starts.items():
             note(StartFetched(client, now(), queue.group, index, offset))
@@ -181,8 +181,8 @@ async def _membership(
     close_timeout: float = CLOSE_TIMEOUT,
 ) -> AsyncIterator[_Starts]:
     def on_records(deliveries: list[Delivery]) -> None:
-        for each in deliveries:
-            begin(member, each)
+        for delivery in deliveries:
+            begin(member, delivery)
 
     queue = cluster.witness.queue
     options = ShareOptions(queue.group, max_wait=FETCH_WAIT)
@@ -209,7 +209,7 @@ async def _read_dead_letters(cluster: TappedCluster, consumer: Consumer) -> None
     while consumer.positions[partition] < end:
         reads = []
         counts = []
-        for dead_letter in (record for each in await consumer.poll() for record in each.records):
+        for dead_letter in (record for fetched in await consumer.poll() for record in fetched.records):
             facts = {
                 name.removeprefix(DEAD_LETTER_PREFIX): (text or b"").decode()
                 for name, text in dead_letter.headers

@@ -82,8 +82,8 @@ class Tap:
         self._collect()
         began = self._witness.now()
         acknowledgements = list(self._acknowledgements(request))
-        for each in acknowledgements:
-            self._witness.note(each)
+        for acknowledgement in acknowledgements:
+            self._witness.note(acknowledgement)
         response = self.connection.send(key, request)
         response.add_done_callback(self._collect)
         self._calls.append(_Call(response, key, began, acknowledgements))
@@ -116,16 +116,30 @@ class Tap:
             part.partition_index: part.acknowledge_error_code if is_fetch else part.error_code
             for part in parts
         }
-        for each in call.acknowledgements:
-            code = response.error_code or codes.get(each.partition, ErrorCode.UNKNOWN_SERVER_ERROR)
+        for acknowledgement in call.acknowledgements:
+            code = response.error_code or codes.get(acknowledgement.partition, ErrorCode.UNKNOWN_SERVER_ERROR)
             outcome = _OUTCOMES.get(ErrorCode.of(code), Outcome.UNKNOWN)
-            note(Answered(client, now(), queue.group, self.session, each.partition, each.offsets, outcome))
+            note(
+                Answered(
+                    client,
+                    now(),
+                    queue.group,
+                    self.session,
+                    acknowledgement.partition,
+                    acknowledgement.offsets,
+                    outcome,
+                )
+            )
         if is_fetch and (found := acquired_in(response, queue.topic).deliveries):
             reads = tuple(
-                Read(*each.partition, each.offset, task_of(each.key, each.value, each.headers))
-                for each in found
+                Read(
+                    *delivery.partition,
+                    delivery.offset,
+                    task_of(delivery.key, delivery.value, delivery.headers),
+                )
+                for delivery in found
             )
-            counts = tuple(each.count for each in found)
+            counts = tuple(delivery.count for delivery in found)
             note(Acquired(client, now(), queue.group, self.session, self._broker, reads, counts, call.began))
 
 
@@ -135,8 +149,8 @@ def acquired_in(response: Any, name: str) -> deliveries.Acquired:
     for topic in response.responses:
         for part in topic.partitions:
             ranges = [
-                (range(each.first_offset, each.last_offset + 1), each.delivery_count)
-                for each in part.acquired_records
+                (range(acquired.first_offset, acquired.last_offset + 1), acquired.delivery_count)
+                for acquired in part.acquired_records
             ]
             index = part.partition_index
             place = deliveries.PartitionId(topic.topic_id, index)

@@ -86,7 +86,8 @@ class _Session:
                 await self._hold(0.6 * lock)
                 if habit == "renew":
                     renewals = [
-                        Acknowledgement(each.offset, each.offset, RENEW) for each in acquired.deliveries
+                        Acknowledgement(delivery.offset, delivery.offset, RENEW)
+                        for delivery in acquired.deliveries
                     ]
                     await self._acknowledge({self._place: renewals})
                 if habit != "dawdle":
@@ -100,11 +101,13 @@ class _Session:
 
     def _verdicts(self, acquired: Acquired) -> Acknowledgements:
         listed = [
-            Acknowledgement(each.offset, each.offset, outcome_for(each, self._rng))
-            for each in acquired.deliveries
+            Acknowledgement(delivery.offset, delivery.offset, outcome_for(delivery, self._rng))
+            for delivery in acquired.deliveries
         ]
-        listed += [Acknowledgement(each[0], each[-1], GAP) for each in acquired.gaps]
-        listed += [Acknowledgement(each[0], each[-1], Outcome.RELEASE) for each in acquired.unreadable]
+        listed += [Acknowledgement(offsets[0], offsets[-1], GAP) for offsets in acquired.gaps]
+        listed += [
+            Acknowledgement(offsets[0], offsets[-1], Outcome.RELEASE) for offsets in acquired.unreadable
+        ]
         return {self._place: sorted(listed)} if listed else {}
 
     async def _fetch(self, acknowledgements: Acknowledgements) -> Acquired:

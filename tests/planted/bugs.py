@@ -222,7 +222,7 @@ BUGS = {
     ),
     "second-condition-is-text": PlantedEdit(
         "kraft.admin.operations.records.scanning.fields:FieldExpression.__init__",
-        "if each[1]]",
+        "if match[1]]",
         "if False]",
         "admin/records/test_filters.py",
         "test_joined_conditions_select_what_they_say[and]",

@@ -91,7 +91,7 @@ def summarize_latencies(milliseconds: Sequence[float]) -> LatencySummary:
     """Summarize one or more samples. The histogram has six buckets for each power of ten."""
     ordered = sorted(milliseconds)
     p50, p90, p99 = (ordered[math.ceil(percent * len(ordered) / 100) - 1] for percent in (50, 90, 99))
-    counts = Counter(bisect_left(_BOUNDS_MS, each) for each in ordered)
+    counts = Counter(bisect_left(_BOUNDS_MS, latency) for latency in ordered)
     buckets = (
         LatencyBucket(_BOUNDS_MS[index], counts[index]) for index in range(min(counts), max(counts) + 1)
     )

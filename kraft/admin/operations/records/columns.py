@@ -99,7 +99,10 @@ def cell_value(column: str, cell: str | None, kind: CellType) -> object:
         raise invalid(
             f"{found}, and a number would lose the zeros", "Delete the zeros, or use a string type."
         )
-    expected = " or ".join(words for each, words in _EXPECTED.items() if each in kind) or "an empty cell"
+    expected = (
+        " or ".join(words for expected_type, words in _EXPECTED.items() if expected_type in kind)
+        or "an empty cell"
+    )
     raise invalid(f"{found}, and needs {expected}", "Correct the cell, or the schema.")
 
 
@@ -132,10 +135,12 @@ def json_schema_columns(text: str) -> ColumnTypes:
             declared = part.get("type", [])
             constants = [part["const"]] if "const" in part else part.get("enum", [])
             names += [declared] if isinstance(declared, str) else declared
-            names += [_OF_CONSTANT.get(type(each), "string") for each in constants]
+            names += [_OF_CONSTANT.get(type(constant), "string") for constant in constants]
         return reduce(or_, (_OF_JSON_SCHEMA.get(name, CellType.TEXT) for name in names or ["string"]))
 
-    properties = (each for part in _parts(root, root) for each in part.get("properties", {}).items())
+    properties = (
+        named_property for part in _parts(root, root) for named_property in part.get("properties", {}).items()
+    )
     return {name: type_of(schema) for name, schema in properties}
 
 
@@ -147,7 +152,7 @@ def _parts(root: Any, schema: object) -> list[dict[str, Any]]:
         part = waiting.pop()
         if isinstance(part, dict) and id(part) not in parts:  # references may form a cycle
             parts[id(part)] = part
-            waiting += [each for word in ("allOf", "anyOf", "oneOf") for each in part.get(word, ())]
+            waiting += [branch for word in ("allOf", "anyOf", "oneOf") for branch in part.get(word, ())]
             waiting.append(_referred(root, part.get("$ref")))
     return list(parts.values())
 

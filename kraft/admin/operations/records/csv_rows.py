@@ -23,8 +23,8 @@ def csv_header(*, with_topic: bool = False) -> str:
 def csv_row(record: FoundRecord, *, with_topic: bool = False) -> str:
     """A record, with a line end. A null header has no `=`."""
     headers = ", ".join(
-        each.name if each.value.format == "null" else f"{each.name}={each.value.text}"
-        for each in record.headers
+        header.name if header.value.format == "null" else f"{header.name}={header.value.text}"
+        for header in record.headers
     )
     cells = [
         str(record.partition),

@@ -177,13 +177,13 @@ def parse_line(
     key = _Payload("key", parsed.key, parsed.key_base64, parsed.key_format, parsed.key_checksum)
     if as_shown:
         value, key = (
-            _Payload(each.name, each.shown, None) if each.name in as_shown and each.shown else each
-            for each in (value, key)
+            _Payload(part.name, part.shown, None) if part.name in as_shown and part.shown else part
+            for part in (value, key)
         )
     return RecordDraft(
         _stored(value, on_doubt),
         _stored(key, on_doubt),
-        tuple(_stored_header(each, on_doubt) for each in headers),
+        tuple(_stored_header(header, on_doubt) for header in headers),
         parsed.partition,
         parse_time_ms(parsed.timestamp, now_ms) if isinstance(parsed.timestamp, str) else parsed.timestamp,
     )

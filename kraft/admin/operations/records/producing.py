@@ -164,8 +164,8 @@ class TopicWriter:
     @property
     def report(self) -> ProduceReport:
         """The records that are acknowledged so far."""
-        partitions = tuple(self._written[each] for each in sorted(self._written))
-        return ProduceReport(self._name, sum(each.count for each in partitions), partitions)
+        partitions = tuple(self._written[partition] for partition in sorted(self._written))
+        return ProduceReport(self._name, sum(written.count for written in partitions), partitions)
 
     @property
     def outcome(self) -> str:

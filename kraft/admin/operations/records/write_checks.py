@@ -188,7 +188,11 @@ class WriteCheck:
             key, partition = next(iter(missed.items()))
             kind = "tombstone" if key in self._deleted else "new record"
             more = f", and the same holds for {counted(len(missed) - 1, 'other key')}" * (len(missed) > 1)
-            sure = [each for each in self._fitting(missed) if each in fitting or len(missed) >= _TELLING_KEYS]
+            sure = [
+                partitioner
+                for partitioner in self._fitting(missed)
+                if partitioner in fitting or len(missed) >= _TELLING_KEYS
+            ]
             flag = f"the producers' --partitioner, or use `produce --partition {partition}`"
             yield (
                 f"key {_shown(key)} keeps its value in partition {partition}, because the {kind} goes to "
@@ -209,9 +213,9 @@ class WriteCheck:
     def _fitting(self, places: Mapping[bytes, int]) -> list[Partitioner]:
         """The partitioners that put each key into its partition."""
         return [
-            each
-            for each in Partitioner
-            if all(each.partition_of(key, self._partitions) == at for key, at in places.items())
+            partitioner
+            for partitioner in Partitioner
+            if all(partitioner.partition_of(key, self._partitions) == at for key, at in places.items())
         ]
 
 

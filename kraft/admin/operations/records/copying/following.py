@@ -113,7 +113,7 @@ class CopyFollower:
     async def _move_groups(self, *, is_last: bool = False) -> None:
         if self._options.groups == ():
             return
-        topics = {each.topic for each in self._queries.values()}
+        topics = {query.topic for query in self._queries.values()}
         groups, notes = await plan_groups(self._source, topics, self._options.groups, follow=not is_last)
         await self._run.commit_groups(groups, only_changed=not is_last)
         if is_last:
@@ -124,7 +124,10 @@ class CopyFollower:
         topics = await fetch_topics(self._source, idle.values())
         offsets = (await list_offsets(self._source, topics, LATEST, committed_only=True)).offsets
         found = {
-            topic.name: (topic.topic_id, [offsets.get((topic.name, each.index)) for each in topic.partitions])
+            topic.name: (
+                topic.topic_id,
+                [offsets.get((topic.name, partition.index)) for partition in topic.partitions],
+            )
             for topic in topics
         }
         for name, topic in idle.items():
@@ -157,7 +160,7 @@ class CopyFollower:
             planner = CopyPlanner(self._source, self._receiver, run.journal, self._options, self._promotions)
             copy = await planner.plan(self._queries[name], name, existing)
             # A later turn copies the records behind an open transaction.
-            run.note(*(each for each in copy.notes if seconds == math.inf or not each.startswith(HIDDEN)))
+            run.note(*(note for note in copy.notes if seconds == math.inf or not note.startswith(HIDDEN)))
             is_complete = await run.copy(copy, seconds)
             await run.journal.catch_up()  # not before the copy, which ends the transaction of a killed run
         except FAILURES as error:

@@ -78,7 +78,7 @@ async def plan_groups(
 async def _named_groups(
     source: Target, ids: Sequence[str]
 ) -> tuple[list[GroupDetails], Mapping[str, StoredOffsets]]:
-    groups = [await describe_group(source, each) for each in dict.fromkeys(ids)]
+    groups = [await describe_group(source, group_id) for group_id in dict.fromkeys(ids)]
     types = {group.group_id: group.type for group in groups}
     stored = await fetch_offsets(Coordinators(source, CoordinatorType.GROUP), types)
     for failure in stored.failures.values():
@@ -92,17 +92,19 @@ async def _all_groups(
 ) -> tuple[list[GroupDetails], Mapping[str, StoredOffsets]]:
     """The groups of the topics. Only missing offsets are an error: a copy needs no members or lags."""
     listed = await list_groups(source, lag=False)
-    brokers = {each.group_id: each.coordinator for each in listed.groups}
-    types = {each.group_id: each.type for each in listed.groups}
+    brokers = {group.group_id: group.coordinator for group in listed.groups}
+    types = {group.group_id: group.type for group in listed.groups}
     stored = await fetch_offsets(Coordinators(source, CoordinatorType.GROUP, brokers), types)
-    failures = (each for each in stored.failures.values() if each.code is not ErrorCode.GROUP_ID_NOT_FOUND)
-    for gap in (*listed.gaps, *(each.reason for each in failures)):
+    failures = (
+        failure for failure in stored.failures.values() if failure.code is not ErrorCode.GROUP_ID_NOT_FOUND
+    )
+    for gap in (*listed.gaps, *(failure.reason for failure in failures)):
         raise OperationError(FailureKind.UNAVAILABLE, gap, "See `kraft groups list`, or name the groups.")
     groups = []
     for group in listed.groups:
         found = sorted(stored.values.get(group.group_id, {}).items())
         if offsets := tuple(
-            PartitionLag(*key, it.offset, None, None) for key, it in found if key[0] in topics
+            PartitionLag(*key, committed.offset, None, None) for key, committed in found if key[0] in topics
         ):
             queue = await find_group(source, group.group_id) if group.type == SHARE else None
             groups.append(queue or msgspec.structs.replace(group, offsets=offsets))
@@ -121,7 +123,9 @@ async def translate_groups(
         for group, result in zip(groups, results, strict=True):
             if committed := group.offsets.get(source):
                 result.offsets[destination] = {
-                    each: firsts[destination, each] for each in committed if (destination, each) in firsts
+                    partition: firsts[destination, partition]
+                    for partition in committed
+                    if (destination, partition) in firsts
                 }
                 if source in group.metadata:
                     result.metadata[destination] = group.metadata[source]
@@ -133,8 +137,10 @@ async def translate_groups(
         if entry.announced:
             return
         for committed, offsets in readers.get(key, ()):
-            for each in offsets.keys() & entry.runs.keys():
-                offsets[each] = max(offsets[each], translate_offset(entry.runs[each], committed[each]))
+            for partition in offsets.keys() & entry.runs.keys():
+                offsets[partition] = max(
+                    offsets[partition], translate_offset(entry.runs[partition], committed[partition])
+                )
             for partition in offsets.keys() & entry.carried.keys():
                 behind_carried = translate_offset(entry.carried[partition], committed[partition])
                 offsets[partition] = max(offsets[partition], behind_carried)
@@ -152,12 +158,16 @@ async def commit_group(
     """
     try:
         known = await find_group(receiver, group.group_id)
-        current = {(each.topic, each.partition): each.committed for each in known.offsets} if known else {}
+        current = (
+            {(progress.topic, progress.partition): progress.committed for progress in known.offsets}
+            if known
+            else {}
+        )
         ahead: dict[PartitionKey, int] = {
-            (topic, each): offset
+            (topic, index): offset
             for topic, offsets in group.offsets.items()
-            for each, offset in offsets.items()
-            if (committed := current.get((topic, each))) is None or committed < offset
+            for index, offset in offsets.items()
+            if (committed := current.get((topic, index))) is None or committed < offset
         }
         if ahead:
             if known is not None:
@@ -166,7 +176,9 @@ async def commit_group(
                 topic, partition = key  # only the way back has carried records, and it keeps the topic's name
                 read_at_source = original.offsets.get(topic, {}).get(partition, 0)
                 await others.require_none(key, range(current.get(key) or 0, offset), read_at_source)
-            metadata = {(topic, each): group.metadata.get(topic, {}).get(each, "") for topic, each in ahead}
+            metadata = {
+                (topic, index): group.metadata.get(topic, {}).get(index, "") for topic, index in ahead
+            }
             await commit_offsets(receiver, group.group_id, ahead, metadata)
     except OperationError as error:
         return msgspec.structs.replace(group, problem=str(error))

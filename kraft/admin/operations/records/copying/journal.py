@@ -53,7 +53,7 @@ def copy_id(
     filtered = [query.key_decoding] if wanted.key is not None else []
     filtered += [query.value_decoding] if wanted.value or wanted.fields else []
     # A schema's path is left out, because a copy may continue on another machine.
-    formats = [(each.format, each.schema_file is not None, each.message) for each in filtered]
+    formats = [(decoding.format, decoding.schema_file is not None, decoding.message) for decoding in filtered]
     conditions = [wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
     return journal_key(
         (source.name, source.topic_id), (destination.name, destination.topic_id), promoted, conditions
@@ -85,7 +85,7 @@ async def wait_until_stable(target: Target, name: str, timeout: float) -> bool:
 
     async def is_stable() -> bool:
         stable = await offsets_at(target, topic, highs, LATEST, stable=True)
-        return all(stable[each] >= high for each, high in highs.items())
+        return all(stable[partition] >= high for partition, high in highs.items())
 
     return await repeat_until(is_stable, bool, timeout)
 
@@ -166,12 +166,12 @@ class CopyJournal:
             ends[partition] = max(ends.get(partition, 0), *(run.destination + run.length for run in carried))
         positions = self.positions.setdefault(key, {})
         epochs = self.epochs.setdefault(key, {})
-        for each, position in entry.positions.items():
-            if position > positions.get(each, -1):  # a replayed entry must not move the copy back
-                positions[each] = position
-                epochs[each] = entry.epochs.get(each, NO_EPOCH)
-                if runs := entry.runs.get(each):
-                    self.last_runs.setdefault(key, {})[each] = runs[-1]
+        for partition, position in entry.positions.items():
+            if position > positions.get(partition, -1):  # a replayed entry must not move the copy back
+                positions[partition] = position
+                epochs[partition] = entry.epochs.get(partition, NO_EPOCH)
+                if runs := entry.runs.get(partition):
+                    self.last_runs.setdefault(key, {})[partition] = runs[-1]
 
 
 def _entry(value: bytes | None, offset: int) -> CopyCheckpoint:

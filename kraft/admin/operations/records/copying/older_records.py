@@ -67,7 +67,7 @@ class OlderRecords:
                     f"{self._name}: records without a key are left out, as by compaction; "
                     f"the first has offset {record.offset} of partition {partition}"
                 )
-        return [each for each in matches if each[1].key is not None]
+        return [match for match in matches if match[1].key is not None]
 
     async def admit(self, matches: list[Match], codecs: Sequence[Compression]) -> None:
         """Raise each limit that would refuse one of the records."""

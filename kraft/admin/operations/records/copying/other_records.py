@@ -81,10 +81,12 @@ class OtherRecords:
     ) -> bool:
         """Whether a committed record lies behind a copy's last runs, and behind the carried records."""
         ends = await offsets_at(self._receiver, topic, range(len(topic.partitions)), LATEST, stable=True)
-        copied = {each: run.destination + run.length for each, run in last_runs.items()}
+        copied = {partition: run.destination + run.length for partition, run in last_runs.items()}
         for partition, end in carried_ends.items():
             copied[partition] = max(end, copied.get(partition, 0))
-        cursor = format_cursor({each: range(copied.get(each, 0), end) for each, end in ends.items()})
+        cursor = format_cursor(
+            {partition: range(copied.get(partition, 0), end) for partition, end in ends.items()}
+        )
         if cursor is None or not self._exactly_once:
             return False
         scan = await TopicScan.prepare(self._receiver, RecordQuery(topic.name, limit=1, cursor=cursor))

@@ -110,7 +110,7 @@ class CopyPlan(msgspec.Struct, frozen=True):
     def warnings(self) -> tuple[str, ...]:
         """The notes of the plan and of its topics."""
         problems = (f"{name} is not copied: {reason}" for name, reason in self.problems.items())
-        return (*(note for each in self.topics for note in each.notes), *self.notes, *problems)
+        return (*(note for copy in self.topics for note in copy.notes), *self.notes, *problems)
 
 
 def destination_name(pattern: str, topic: str) -> str:
@@ -120,10 +120,12 @@ def destination_name(pattern: str, topic: str) -> str:
 
 async def copyable_topics(source: Target, receiver: Target, pattern: str) -> list[str]:
     """The names of all topics, except the cluster's own topics and the destinations of other topics."""
-    topics = [each for each in await fetch_topics(source) if not each.internal and each.name != JOURNAL_TOPIC]
-    renamed = {name for each in topics if (name := destination_name(pattern, each.name)) != each.name}
-    copies = {(each.name, each.topic_id) for each in await fetch_topics(receiver) if each.name in renamed}
-    return [each.name for each in topics if (each.name, each.topic_id) not in copies]
+    topics = [
+        topic for topic in await fetch_topics(source) if not topic.internal and topic.name != JOURNAL_TOPIC
+    ]
+    renamed = {name for topic in topics if (name := destination_name(pattern, topic.name)) != topic.name}
+    copies = {(topic.name, topic.topic_id) for topic in await fetch_topics(receiver) if topic.name in renamed}
+    return [topic.name for topic in topics if (topic.name, topic.topic_id) not in copies]
 
 
 async def plan_copy(
@@ -134,9 +136,9 @@ async def plan_copy(
     Raises OperationError for wrong input, or if no topic can be copied.
     """
     # The groups come first, so that no committed offset is beyond the copied records.
-    names = {each.topic for each in queries.values()}
+    names = {query.topic for query in queries.values()}
     groups, notes = await plan_groups(source, names, options.groups, follow=options.follow)
-    existing = {each.name: each for each in await fetch_topics(receiver, [*queries, JOURNAL_TOPIC])}
+    existing = {topic.name: topic for topic in await fetch_topics(receiver, [*queries, JOURNAL_TOPIC])}
     journal = CopyJournal(receiver)
     if JOURNAL_TOPIC in existing:
         await journal.read()
@@ -170,13 +172,16 @@ async def plan_copy(
 
 async def require_reachable(*clusters: Target) -> None:
     """Raise OperationError for a cluster that is gone, so that the next topics do not each wait for it."""
-    for each in clusters:
-        await fetch_topics(each, [JOURNAL_TOPIC])
+    for cluster in clusters:
+        await fetch_topics(cluster, [JOURNAL_TOPIC])
 
 
 def ranges_after(ranges: Mapping[int, range], positions: Mapping[int, int]) -> dict[int, range]:
     """The parts of the ranges that a copy with these positions has not read."""
-    return {each: range(max(span.start, positions.get(each, 0)), span.stop) for each, span in ranges.items()}
+    return {
+        partition: range(max(span.start, positions.get(partition, 0)), span.stop)
+        for partition, span in ranges.items()
+    }
 
 
 class CopyPlanner(msgspec.Struct, frozen=True):
@@ -235,7 +240,7 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             create,
             positions is not None,
             (*unread, *(f"{name}: {note}" for note in notes)),
-            {each: min(span.start, ends[each]) for each, span in left.items()},
+            {partition: min(span.start, ends[partition]) for partition, span in left.items()},
             back.offsets,
             leads_back,
         )
@@ -246,27 +251,30 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         """Extend the ranges back to the positions, because a start like "2h ago" moves on between runs."""
         firsts = await offsets_at(self.source, topic, ranges, EARLIEST)
         return {
-            each: range(max(firsts[each], min(span.start, positions.get(each, 0))), span.stop)
-            for each, span in ranges.items()
+            partition: range(max(firsts[partition], min(span.start, positions.get(partition, 0))), span.stop)
+            for partition, span in ranges.items()
         }
 
     def _check_copied(self, key: str, ranges: Mapping[int, range], held: TopicRanges) -> Iterator[str]:
         """Name the destination's emptied partitions. Raise OperationError if a partition has lost its end."""
-        for each, run in self.journal.last_runs.get(key, {}).items():
-            kept = held.ranges[each]
+        for partition, run in self.journal.last_runs.get(key, {}).items():
+            kept = held.ranges[partition]
             end = run.destination + run.length
             if kept.stop < end:
-                reason = f"the destination {held.topic.name}-{each} has lost copied records"
+                reason = f"the destination {held.topic.name}-{partition} has lost copied records"
                 advice = "Copy to a new topic with --as, or delete the destination."
                 raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
-            if kept.start >= end and run.source + run.length - 1 in ranges.get(each, ()):
-                yield f"the deleted records of partition {each} are not copied again; a new topic gets them"
+            if kept.start >= end and run.source + run.length - 1 in ranges.get(partition, ()):
+                yield (
+                    f"the deleted records of partition {partition} are not copied again; "
+                    "a new topic gets them"
+                )
 
     async def _notes_on_tombstones(self, query: RecordQuery, written_at_ms: int | None) -> list[str]:
         """Name the causes for which the copy of a compacted topic may keep deleted keys."""
         keys = ["cleanup.policy", "delete.retention.ms"]
         configs = await Admin(self.source.cluster).effective_configs(query.topic, keys)
-        policy, retention = (configs.get(each, "") for each in keys)
+        policy, retention = (configs.get(key, "") for key in keys)
         if "compact" not in policy:
             return []
         causes = []
@@ -279,12 +287,14 @@ class CopyPlanner(msgspec.Struct, frozen=True):
     async def _require_untruncated(self, key: str, topic: str, destination: str) -> None:
         """Raise OperationError if the source reuses offsets that the copy has passed (KIP-320)."""
         known = self.journal.epochs.get(key, {})
-        epochs = {TopicPartition(topic, each): epoch for each, epoch in known.items() if epoch != NO_EPOCH}
+        epochs = {
+            TopicPartition(topic, partition): epoch for partition, epoch in known.items() if epoch != NO_EPOCH
+        }
         async with asyncio.timeout(self.source.timeout):
             ends = await OffsetLookup(self.source.cluster, self.source.broker_timeout).epoch_ends(epochs)
-        for (_, each), end in ends.items():
-            if 0 <= end.offset < self.journal.positions[key][each]:
-                reason = f"{topic}-{each} has lost the copied records from offset {end.offset} on"
+        for (_, partition), end in ends.items():
+            if 0 <= end.offset < self.journal.positions[key][partition]:
+                reason = f"{topic}-{partition} has lost the copied records from offset {end.offset} on"
                 advice = f"Copy to a new topic with --as; only {destination} still has those records."
                 raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
 
@@ -297,14 +307,14 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         """Name the offsets that neither the earlier runs nor this run copy."""
         starts = self.journal.starts.get(key, {})
         positions = self.journal.positions.get(key, promoted)
-        for each, span in ranges.items():
-            if gap := range(span.start, starts.get(each, 0)):
+        for partition, span in ranges.items():
+            if gap := range(span.start, starts.get(partition, 0)):
                 cause = "the first run began after them"
-            elif gap := range(positions.get(each, 0 if positions else span.start), span.start):
+            elif gap := range(positions.get(partition, 0 if positions else span.start), span.start):
                 cause = "they are deleted, or before the start"
             else:
                 continue
-            yield f"offsets {gap[0]} to {gap[-1]} of partition {each} are not copied: {cause}"
+            yield f"offsets {gap[0]} to {gap[-1]} of partition {partition} are not copied: {cause}"
 
     async def _new_topic(self, topic: CachedTopic, destination: str) -> tuple[NewTopicCopy, list[str]]:
         admin = Admin(self.source.cluster)

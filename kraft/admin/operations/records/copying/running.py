@@ -114,7 +114,7 @@ class CopyRun:
         self, source: Target, receiver: Target, plan: CopyPlan, on_progress: Callable[[CopyReport], None]
     ) -> None:
         self.journal = CopyJournal(receiver)
-        records = {each.destination: 0 for each in plan.topics}
+        records = {copy.destination: 0 for copy in plan.topics}
         self.report = CopyReport(records, plan.transactions, notes=plan.warnings, problems=plan.problems)
         self._source = source
         self._receiver = receiver
@@ -152,7 +152,9 @@ class CopyRun:
             await wait_until_stable(self._receiver, name, self._receiver.broker_timeout)
         self._copies[name] = key, TopicPair(copy.query.topic, name)
         if name in self.report.problems:
-            self._update(problems={each: why for each, why in self.report.problems.items() if each != name})
+            self._update(
+                problems={topic: why for topic, why in self.report.problems.items() if topic != name}
+            )
             self.note(f"{name} is copied again")
         return is_complete
 
@@ -162,7 +164,7 @@ class CopyRun:
         if not groups or not self._copies:
             return
         others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
-        earlier = {each.group_id: each for each in self.report.groups}
+        earlier = {group.group_id: group for group in self.report.groups}
         results = []
         translated = await translate_groups(self._receiver, groups, dict(self._copies.values()), others)
         for original, group in zip(groups, translated, strict=True):
@@ -213,7 +215,9 @@ class CopyRun:
             self.note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
         await self.journal.catch_up()
         if key not in self.journal.positions:  # tells the next preview whose records the destination has
-            equal = {each: [OffsetRun(0, 0, offset)] for each, offset in copy.promoted.items() if offset}
+            equal = {
+                partition: [OffsetRun(0, 0, offset)] for partition, offset in copy.promoted.items() if offset
+            }
             await writer.store(CopyCheckpoint(copy.starts, equal))
             await self.journal.catch_up()
         if key in self.journal.announcements:
@@ -350,7 +354,9 @@ class CopyRun:
         """Queue records, and return the number of records that are left out."""
         kept = older.storable(matches)
         codec = self._codec
-        codecs = [trail.advance(each, record.offset) if codec is None else codec for each, record in kept]
+        codecs = [
+            trail.advance(partition, record.offset) if codec is None else codec for partition, record in kept
+        ]
         await older.admit(kept, codecs)
         await writer.send(kept, codecs)
         return len(matches) - len(kept)

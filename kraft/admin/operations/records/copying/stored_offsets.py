@@ -49,13 +49,14 @@ async def translate_stored(
     key = copy_id(topic, destination, query, back.offsets)
     if await fetch_topics(receiver, [JOURNAL_TOPIC]):
         await journal.catch_up()
-    for each, offset in offsets.items():
-        if offset > journal.positions.get(key, {}).get(each, 0):
-            reason = f"no copy to {name} has reached offset {offset} of {topic.name}-{each}"
+    for partition, offset in offsets.items():
+        if offset > journal.positions.get(key, {}).get(partition, 0):
+            reason = f"no copy to {name} has reached offset {offset} of {topic.name}-{partition}"
             raise OperationError(FailureKind.CONFLICT, reason, "Copy first, and give the same filter here.")
     reader = GroupCopy("", {topic.name: dict(offsets)})
     others = OtherRecords(receiver, exactly_once=False)
     (found,) = await translate_groups(receiver, [reader], {key: TopicPair(topic.name, name)}, others)
     return [
-        TranslatedOffset(each, offsets[each], found.offsets[name].get(each, 0)) for each in sorted(offsets)
+        TranslatedOffset(partition, offsets[partition], found.offsets[name].get(partition, 0))
+        for partition in sorted(offsets)
     ]

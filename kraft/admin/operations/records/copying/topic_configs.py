@@ -90,7 +90,7 @@ def notes_on_existing(source: Mapping[str, str], destination: Mapping[str, str])
         source.get("compression.type"),
     ):
         notes.append(f"compression.type={codec} replaces the codecs")
-    before, after = (int(each.get("min.insync.replicas", 1)) for each in (source, destination))
+    before, after = (int(configs.get("min.insync.replicas", 1)) for configs in (source, destination))
     if after < before:
         notes.append(f"min.insync.replicas={after} is below the source's {before}")
     return notes

@@ -82,7 +82,7 @@ class Promotions:
                 raise
             self._is_denied = error.kind is FailureKind.DENIED
             return {}
-        return {each.name: each for each in listing.topics}
+        return {topic.name: topic for topic in listing.topics}
 
 
 def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: bool) -> list[str]:
@@ -91,9 +91,9 @@ def check_old_topic(held: TopicRanges, promoted: Mapping[int, int], *, append: b
     Returns a note for each partition with late records.
     """
     notes = []
-    for each, kept in held.ranges.items():
-        name = f"the destination {held.topic.name}-{each}"
-        offset = promoted.get(each, 0)
+    for partition, kept in held.ranges.items():
+        name = f"the destination {held.topic.name}-{partition}"
+        offset = promoted.get(partition, 0)
         if kept.stop < offset:
             reason = f"{name} ends at offset {kept.stop}, before the promotion's offset {offset}"
             raise OperationError(FailureKind.CONFLICT, reason, "Copy to a new topic with --as.")

@@ -260,15 +260,15 @@ class RecordDecoder(NamedTuple):
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the keys and values that the filter could not decode so far."""
         return tuple(
-            f"the filter may miss records: {each.first_problem}"
-            for each in (self.keys, self.values)
-            if each.first_problem
+            f"the filter may miss records: {decoder.first_problem}"
+            for decoder in (self.keys, self.values)
+            if decoder.first_problem
         )
 
     async def decode(self, records: Sequence[tuple[int, DecodedRecord]]) -> tuple[FoundRecord, ...]:
         """Decode records, each given with its partition."""
         if self.reads_groups:
-            return tuple(self._group_record(*each) for each in records)
+            return tuple(self._group_record(*numbered) for numbered in records)
         await self.keys.prepare(key_payload(record) for _, record in records)
         await self.values.prepare(value_payload(record) for _, record in records)
         most = self.query.max_text

@@ -26,7 +26,7 @@ def import_roots(path: Path, source: str, given: Sequence[Path]) -> list[Path]:
     roots = [path.parent, Path()]
     for name in _IMPORT.findall(source):
         if not any((root / name).is_file() for root in roots):
-            roots += [each for each in path.resolve().parents if (each / name).is_file()][:1]
+            roots += [folder for folder in path.resolve().parents if (folder / name).is_file()][:1]
     return list(dict.fromkeys(roots))
 
 
@@ -51,6 +51,6 @@ def compile_file(path: Path, source: str, given_roots: Sequence[Path]) -> tuple[
 def _needs_own_text(file: FileDescriptorProto) -> bool:
     """Whether the text that the SDK derives would lack something, such as the extension for an option."""
     messages = messages_of(file).values()
-    has_extensions = bool(file.extension) or any(each.extension for each in messages)
-    has_groups = any(field.type == field.TYPE_GROUP for each in messages for field in each.field)
+    has_extensions = bool(file.extension) or any(message.extension for message in messages)
+    has_groups = any(field.type == field.TYPE_GROUP for message in messages for field in message.field)
     return has_extensions or has_groups or file.syntax == "editions"

@@ -25,11 +25,11 @@ class ProtobufMessages:
         self, compiled: Compiled, message: str | None = None, texts: Mapping[str, str] | None = None
     ) -> None:
         self._written = [
-            (each.name, texts[each.name]) for each in compiled.files if texts and each.name in texts
+            (file.name, texts[file.name]) for file in compiled.files if texts and file.name in texts
         ]
         self._pool = compiled.pool
         self._file = compiled.main
-        self._names = ", ".join(each.name for each in self._file.message_type)
+        self._names = ", ".join(message_type.name for message_type in self._file.message_type)
         self._indexes = message_indexes(self._file, compiled.written_entries)
         self._by_indexes = {indexes: name for name, indexes in self._indexes.items()}
         self._chosen = None if message is None else self._resolved(message)

@@ -78,7 +78,9 @@ class ReplayedFlags:
 
     async def set_in(self, records: Iterable[FoundRecord]) -> tuple[FoundRecord, ...]:
         """The records with the flag. The marks are read at the first dead letter."""
-        return tuple([await self._flagged(each) if each.error or each.origin else each for each in records])
+        return tuple(
+            [await self._flagged(record) if record.error or record.origin else record for record in records]
+        )
 
     async def _flagged(self, record: FoundRecord) -> FoundRecord:
         if self._marks is None:
@@ -140,14 +142,17 @@ class LetterSender(DeadLetterReplay):
     async def letters(self) -> AsyncGenerator[list[Letter]]:
         """Yield the records within the cursor, whatever the query's filter."""
         ranges = self._ranges
-        wider = {each: range(max(0, span.start - _LOOK_BACK), span.stop) for each, span in ranges.items()}
+        wider = {
+            partition: range(max(0, span.start - _LOOK_BACK), span.stop) for partition, span in ranges.items()
+        }
         query = RecordQuery(self.topic, uncommitted=self._uncommitted, cursor=format_cursor(wider))
         scan = await TopicScan.prepare(self._target, query)
         topic = scan.resolved.topic
         found = scan.resolved.ranges
         require_online(self.topic, scan.resolved.offline)
         if topic_id_of(topic) != self._previewed or any(
-            found[each].start > span.start or found[each].stop < span.stop for each, span in ranges.items()
+            found[partition].start > span.start or found[partition].stop < span.stop
+            for partition, span in ranges.items()
         ):
             reason = f"dead letters of {self.topic} were removed after the preview"
             raise OperationError(FailureKind.CONFLICT, reason, "Preview the replay again.")
@@ -156,11 +161,11 @@ class LetterSender(DeadLetterReplay):
         except KafkaError as error:
             self._go_on_if_denied(error)
         log_starts = await offsets_at(self._target, topic, ranges, EARLIEST)
-        self.begin({each: span.start for each, span in found.items()}, log_starts)
+        self.begin({partition: span.start for partition, span in found.items()}, log_starts)
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
                 seen = (self.see(partition, record) for partition, record in matches)
-                yield [each for each in seen if each.record.offset in ranges[each.partition]]
+                yield [letter for letter in seen if letter.record.offset in ranges[letter.partition]]
 
     async def restored(self, record: DecodedRecord, origin: Origin) -> EncodedRecord | None:
         """Also counts the tasks that are gone."""
@@ -187,7 +192,9 @@ class LetterSender(DeadLetterReplay):
             self._target.cluster, writing_options(self._target), on_acknowledged=self._acknowledged.append
         )
         try:
-            for topic, value, key, headers, partition, timestamp in (each.outgoing for each in chosen):
+            for topic, value, key, headers, partition, timestamp in (
+                queued_letter.outgoing for queued_letter in chosen
+            ):
                 await producer.send(
                     topic, value, key=key, partition=partition, timestamp_ms=timestamp, headers=headers
                 )
@@ -211,7 +218,7 @@ class LetterSender(DeadLetterReplay):
         if len(self.sent) == 1:
             for batch in self.stored:
                 add_written(written, batch)
-        partitions = tuple(written[each] for each in sorted(written))
+        partitions = tuple(written[partition] for partition in sorted(written))
         return ProduceReport(destination, self.sent.total(), partitions, self.notes)
 
     @property

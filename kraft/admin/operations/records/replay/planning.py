@@ -62,12 +62,16 @@ class _Selection:
         if self.idle_patterns:
             names = {name for _, record in matches for name, _ in record.headers}
             self.idle_patterns = [
-                each for each in self.idle_patterns if not any(fits_header(name, each) for name in names)
+                pattern
+                for pattern in self.idle_patterns
+                if not any(fits_header(name, pattern) for name in names)
             ]
 
     @property
     def notes(self) -> tuple[str, ...]:
-        return tuple(f"no record has a header {each!r} to drop" for each in self.idle_patterns if self.ranges)
+        return tuple(
+            f"no record has a header {pattern!r} to drop" for pattern in self.idle_patterns if self.ranges
+        )
 
 
 class _Destinations:
@@ -156,7 +160,7 @@ class _Letters:
     def choice(self, destinations: _Destinations) -> LetterChoice | None:
         if self.marks is None:
             return None
-        addressees = [destinations.shared.addressees(*each) for each in self._groups.items()]
+        addressees = [destinations.shared.addressees(*topic_groups) for topic_groups in self._groups.items()]
         return LetterChoice(
             dict(destinations.counts),
             self._returning,
@@ -198,14 +202,14 @@ async def plan_replay(
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             chosen: list[Match] = []
-            for each in matches:
+            for match in matches:
                 if found.count + len(chosen) == query.limit:
                     break
-                if is_admitted := await letters.admit(each):
-                    found.include(each)
-                if is_admitted and letters.is_first(each):
-                    chosen.append(each)
-                    await destinations.add(each)
+                if is_admitted := await letters.admit(match):
+                    found.include(match)
+                if is_admitted and letters.is_first(match):
+                    chosen.append(match)
+                    await destinations.add(match)
                 else:
                     scan.lift_limit()
             found.add(chosen)

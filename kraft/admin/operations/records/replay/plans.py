@@ -24,7 +24,9 @@ class HeaderChanges(msgspec.Struct, frozen=True):
 
     def applied(self, headers: Iterable[tuple[str, bytes | None]]) -> tuple[tuple[str, bytes | None], ...]:
         """The headers of a replayed record."""
-        kept = (each for each in headers if not any(fits_header(each[0], pattern) for pattern in self.drop))
+        kept = (
+            header for header in headers if not any(fits_header(header[0], pattern) for pattern in self.drop)
+        )
         return (*kept, *((name, text.encode()) for name, text in self.add))
 
 

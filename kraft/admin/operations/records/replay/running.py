@@ -53,8 +53,8 @@ async def apply_replay(
         aclosing(scan.matches()) as steps,
     ):
         async for matches in steps:
-            for each in matches:
-                _, draft = plan.route.draft(each)
+            for match in matches:
+                _, draft = plan.route.draft(match)
                 await writer.send(replace(draft, headers=plan.header_changes.applied(draft.headers)))
             on_progress(scan.matched)
         if scan.matched < plan.count:
@@ -72,8 +72,8 @@ async def _chosen_letters(
     matcher = RecordMatcher(await RecordDecoder.load(target, plan.query))
     async with aclosing(sender.letters()) as steps:
         async for letters in steps:
-            matching = set(map(id, await matcher.matches([each.record for each in letters])))
-            for letter in (each for each in letters if id(each.record) in matching):
+            matching = set(map(id, await matcher.matches([letter.record for letter in letters])))
+            for letter in (letter for letter in letters if id(letter.record) in matching):
                 again = plan.letters.again or not route.is_letter(letter.record)
                 is_previewed = route.draft((letter.partition, letter.record))[0] in plan.letters.destinations
                 if is_previewed and (again or not sender.is_replayed(letter)):

@@ -44,20 +44,20 @@ class FieldExpression:
     """
 
     def __init__(self, text: str) -> None:
-        joiners = [each for each in _JOINER.finditer(text) if each[1]]
-        is_choice = {each[1].lower() in ("||", "or") for each in joiners}
+        joiners = [match for match in _JOINER.finditer(text) if match[1]]
+        is_choice = {joiner[1].lower() in ("||", "or") for joiner in joiners}
         if len(is_choice) > 1:
             raise invalid(f"{text!r} mixes `and` with `or`", "Give each choice its own --field.")
-        starts = [0, *(each.end() for each in joiners)]
-        stops = [*(each.start() for each in joiners), len(text)]
+        starts = [0, *(joiner.end() for joiner in joiners)]
+        stops = [*(joiner.start() for joiner in joiners), len(text)]
         parts = [text[a:b].strip() for a, b in zip(starts, stops, strict=True)]
         if not all(map(_CONDITION.fullmatch, parts)):
             parts = [text]
         if len(parts) > 1 and any(
-            each.startswith("(") and each.count("(") > each.count(")") for each in parts
+            part.startswith("(") and part.count("(") > part.count(")") for part in parts
         ):
             raise invalid(f"{text!r} has conditions in parentheses", "Give each choice its own --field.")
-        self.conditions = [FieldCondition(each) for each in parts]
+        self.conditions = [FieldCondition(part) for part in parts]
         is_also_text = len(parts) > 1 and self.conditions[0].sign in ("=", "~")
         self._as_text = FieldCondition(text) if is_also_text else None
         self._combine = any if True in is_choice else all
@@ -65,11 +65,13 @@ class FieldExpression:
     @property
     def needle(self) -> bytes:
         """As `FieldCondition.needle`."""
-        return max((each.needle for each in self.conditions), key=len) if self._combine is all else b""
+        return (
+            max((condition.needle for condition in self.conditions), key=len) if self._combine is all else b""
+        )
 
     def holds(self, document: object) -> bool:
         """Whether the document passes."""
-        if self._combine(each.holds(document) for each in self.conditions):
+        if self._combine(condition.holds(document) for condition in self.conditions):
             return True
         return self._as_text is not None and self._as_text.holds(document)
 
@@ -90,7 +92,7 @@ class FieldCondition:
             advice = "Write it like status=paid, 'total>=10' or 'items[].name~tea'."
             raise invalid(f"{text!r} is not a condition on a field", advice)
         self.name = found["path"]
-        self._path = [_step(*each.groups()) for each in re.finditer(_PATH_ELEMENT, found["path"])]
+        self._path = [_step(*element.groups()) for element in re.finditer(_PATH_ELEMENT, found["path"])]
         self.sign = "=" if found["sign"] == "==" else found["sign"]
         written = found["operand"] or ""
         self._operand = _scalar(written)
@@ -119,7 +121,7 @@ class FieldCondition:
 
     def applies(self, document: object) -> bool:
         """Whether the path leads to a value that the operand can be compared with."""
-        return any(isinstance(each, str) or not self._needs_text for each in self.values(document))
+        return any(isinstance(value, str) or not self._needs_text for value in self.values(document))
 
     def holds(self, document: object) -> bool:
         """Whether a value at the path passes the comparison."""

@@ -37,13 +37,15 @@ async def at_group_offsets(target: Target, group: str, queries: Sequence[RecordQ
             raise invalid(reason, "Leave out the range, or move the offsets with `kraft groups reset`.")
     with translated():
         found = await fetch_offsets(Coordinators(target, CoordinatorType.GROUP), {group: "classic"})
-    committed = {key: each.offset for key, each in found.require(group).items() if each.offset is not None}
+    committed = {
+        key: stored.offset for key, stored in found.require(group).items() if stored.offset is not None
+    }
     resumed = []
     for query in queries:
         default = 0 if query.start == BEGINNING else ENDLESS - 1
         ranges = {
-            each.index: range(committed.get((query.topic, each.index), default), ENDLESS)
-            for each in (await known_topic(target, query.topic)).partitions
+            partition.index: range(committed.get((query.topic, partition.index), default), ENDLESS)
+            for partition in (await known_topic(target, query.topic)).partitions
         }
         resumed.append(replace(query, cursor=format_cursor(ranges)))
     return resumed
@@ -60,7 +62,7 @@ class GroupScan(TopicsScan):
         super().__init__(planned.scans)
         self._target = target
         self.group = group
-        self._by_topic = {each.decoder.query.topic: each for each in self.scans}
+        self._by_topic = {scan.decoder.query.topic: scan for scan in self.scans}
         self._is_waiting = False
         if not self.scans[0].decoder.query.follow:
             for topic, scan in self._by_topic.items():
@@ -106,11 +108,15 @@ class GroupScan(TopicsScan):
 
     async def _matching(self, polled: list[ConsumerRecord[PlainKey, bytes]]) -> list[ReadRecord]:
         records = []
-        for (topic, partition), run in groupby(polled, lambda each: each.topic_partition):
+        for (topic, partition), run in groupby(polled, lambda record: record.topic_partition):
             scan = self._by_topic[topic]
             stored = [
-                DecodedRecord(each.offset, each.timestamp, each.raw_key, each.raw_value, list(each.headers))
-                for each in run
+                DecodedRecord(
+                    record.offset, record.timestamp, record.raw_key, record.raw_value, list(record.headers)
+                )
+                for record in run
             ]
-            records += await decoded(scan.decoder, [(partition, each) for each in await scan.sift(stored)])
+            records += await decoded(
+                scan.decoder, [(partition, record) for record in await scan.sift(stored)]
+            )
         return records

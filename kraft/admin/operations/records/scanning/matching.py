@@ -45,14 +45,14 @@ class RecordMatcher:
         self._part = (wanted.value or "").encode()
         self._quoted_part = msgspec.json.encode(wanted.value or "")[1:-1]
         self._headers = [
-            (_header_test(text), [_part_test(each) or _header_test(each) for each in text.split(" && ")])
+            (_header_test(text), [_part_test(part) or _header_test(part) for part in text.split(" && ")])
             for text in wanted.headers
         ]
         """Each condition as one literal text, and as its joined parts."""
-        self._fields = [FieldExpression(each) for each in wanted.fields]
-        self._needle = max((each.needle for each in self._fields), key=len, default=b"")
-        conditions = [each for expression in self._fields for each in expression.conditions]
-        self.doubts = tuple(each.doubt for each in conditions if each.doubt)
+        self._fields = [FieldExpression(text) for text in wanted.fields]
+        self._needle = max((expression.needle for expression in self._fields), key=len, default=b"")
+        conditions = [condition for expression in self._fields for condition in expression.conditions]
+        self.doubts = tuple(condition.doubt for condition in conditions if condition.doubt)
         """Notes on the conditions that may mean something else than they seem to."""
         self._unmet_fields = conditions
         self._unmet_headers = {name for _, parts in self._headers for name, _ in parts}
@@ -72,8 +72,10 @@ class RecordMatcher:
                 "no searched record" if self._probed < PROBED_VALUES else f"none of {self._probed:,} records"
             )
             notes += (
-                _with_hint(f"{sample} has {each.subject}", each.name.lstrip("$."), self._seen_fields)
-                for each in self._unmet_fields
+                _with_hint(
+                    f"{sample} has {condition.subject}", condition.name.lstrip("$."), self._seen_fields
+                )
+                for condition in self._unmet_fields
             )
         if not matched and _LIKE_CONDITION.match(part := self._part.decode()):
             notes.append(f"{part!r} was searched as a part of the value, not as a condition on a field")
@@ -88,47 +90,50 @@ class RecordMatcher:
         if any(map(self._key, keys)) or not self._decoder.keys.are_searchable(keys):
             return False
         return not any(
-            name == KEY_ID_HEADER for each in parts for row in filter(None, each.headers) for name, _ in row
+            name == KEY_ID_HEADER
+            for columns in parts
+            for row in filter(None, columns.headers)
+            for name, _ in row
         )
 
     async def matches(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """The records that pass the filter."""
         if digest := self._decoder.query.filter.key_sha256:
-            records = [each for each in records if _has_digest(each.key, digest)]
+            records = [record for record in records if _has_digest(record.key, digest)]
         if not self._decoder.reads_groups:
             return await self._passing(records)
-        passing = {each.offset for each in await self._passing(list(map(translated_record, records)))}
-        return [each for each in records if each.offset in passing]
+        passing = {record.offset for record in await self._passing(list(map(translated_record, records)))}
+        return [record for record in records if record.offset in passing]
 
     async def _passing(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         _, keys, values = self._decoder
         if self._unmet_headers:
-            names = {name for each in records for name, _ in each.headers}
+            names = {name for record in records for name, _ in record.headers}
             self._unmet_headers -= names
             _remember(self._seen_headers, names)
         if self._headers:
-            records = [each for each in records if self._has_headers(each)]
+            records = [record for record in records if self._has_headers(record)]
         if is_key := self._key:
             await keys.prepare(map(key_payload, records))
             records = [
-                each
-                for each in records
-                if (key := key_payload(each)) is not None and is_key(keys.searchable(key))
+                record
+                for record in records
+                if (key := key_payload(record)) is not None and is_key(keys.searchable(key))
             ]
         if self._part or self._fields:
             await values.prepare(map(value_payload, records))
         if self._part:
             records = [
-                each
-                for each in records
-                if (value := value_payload(each)) is not None and self._has_part(values.searchable(value))
+                record
+                for record in records
+                if (value := value_payload(record)) is not None and self._has_part(values.searchable(value))
             ]
         if self._fields:
             self._probe(records)
             records = [
-                each
-                for each in records
-                if (value := value_payload(each)) is not None and self._has_fields(values.searchable(value))
+                record
+                for record in records
+                if (value := value_payload(record)) is not None and self._has_fields(values.searchable(value))
             ]
         return records
 
@@ -139,13 +144,15 @@ class RecordMatcher:
             self._probed += 1
             with suppress(*MALFORMED):
                 document = parse_document(self._decoder.values.searchable(value_payload(record) or b"null"))
-                self._unmet_fields = [each for each in self._unmet_fields if not each.applies(document)]
+                self._unmet_fields = [
+                    condition for condition in self._unmet_fields if not condition.applies(document)
+                ]
                 if self._unmet_fields and self._probed <= _SAMPLED_VALUES:
                     _remember(self._seen_fields, field_paths(document))
 
     def _has_headers(self, record: DecodedRecord) -> bool:
         return all(
-            all(_has_header(record, each) for each in parts)
+            all(_has_header(record, part) for part in parts)
             or ((len(parts) > 1 or whole[0] != parts[0][0]) and _has_header(record, whole))
             for whole, parts in self._headers
         )
@@ -163,11 +170,13 @@ class RecordMatcher:
             return False
         try:
             document = parse_document(text)
-            passes = all(each.holds(document) for each in self._fields)
+            passes = all(expression.holds(document) for expression in self._fields)
         except MALFORMED:
             return False
         if self._unmet_fields:
-            self._unmet_fields = [each for each in self._unmet_fields if not each.applies(document)]
+            self._unmet_fields = [
+                condition for condition in self._unmet_fields if not condition.applies(document)
+            ]
         return passes
 
 
@@ -184,7 +193,7 @@ def _with_hint(note: str, name: str, known: set[str]) -> str:
     """Add the nearest name to a note. A path that ends in the name counts as nearest."""
     if name in known:
         return note
-    nested = min((each for each in known if each.endswith(f".{name}")), key=len, default=None)
+    nested = min((path for path in known if path.endswith(f".{name}")), key=len, default=None)
     hint = f"Did you mean {nested!r}?" if nested else suggestion(name, sorted(known))
     return f"{note}. {hint}" if hint else note
 

@@ -102,18 +102,18 @@ class RangeReader:
 
     async def follow(self, ends: Mapping[int, int]) -> None:
         """Begin to wait for new records. The leaders' epochs reveal a truncation before the first record."""
-        keys = [TopicPartition(self._topic.name, each) for each in ends]
+        keys = [TopicPartition(self._topic.name, partition) for partition in ends]
         epochs: dict[int, int] = {}
         with suppress(TimeoutError):
             async with asyncio.timeout(self._target.broker_timeout):
                 found = await self._fetcher.lookup.by_time(keys, LATEST)
-            epochs = {key.partition: each.epoch for key, each in found.items()}
+            epochs = {key.partition: end.epoch for key, end in found.items()}
         for partition, end in ends.items():
             self.read(partition, range(end, ENDLESS), epochs.get(partition, NO_EPOCH))
 
     def pause(self, partitions: Iterable[int]) -> None:
         """Hold back exactly these partitions."""
-        self._fetcher.hold({TopicPartition(self._topic.name, each) for each in partitions})
+        self._fetcher.hold({TopicPartition(self._topic.name, partition) for partition in partitions})
 
     async def poll(self) -> list[RangePart]:
         """The next parts, or nothing after half a second. Raises KafkaError or OperationError."""
@@ -178,7 +178,7 @@ class RangeReader:
             raise OperationError(
                 FailureKind.CONFLICT, f"topic {name!r} was deleted and created again", "Start again."
             )
-        if self._silent_seconds >= timeout and any(each.stop != ENDLESS for each in self.unread.values()):
+        if self._silent_seconds >= timeout and any(span.stop != ENDLESS for span in self.unread.values()):
             reason = f"the remaining records of {name} did not arrive within {timeout:g} s"
             raise OperationError(FailureKind.UNAVAILABLE, reason, "See `kraft doctor`, or raise --timeout.")
 

@@ -33,9 +33,11 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     resumed = None if query.cursor is None else parse_cursor(query.cursor)
     wanted = select_partitions(topic, resumed or query.partitions)
     earliest = await list_offsets(target, [topic], EARLIEST, partitions=wanted)
-    firsts = {each: offset for (_, each), offset in (earliest.offsets or earliest.complete()).items()}
+    firsts = {
+        partition: offset for (_, partition), offset in (earliest.offsets or earliest.complete()).items()
+    }
     online = sorted(firsts)
-    offline = tuple(sorted(each for _, each in earliest.failures))
+    offline = tuple(sorted(partition for _, partition in earliest.failures))
     # The high watermarks come first. A later stable offset can then be lower only by an open transaction.
     highs = await offsets_at(target, topic, online, LATEST)
     ends = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
@@ -43,25 +45,29 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     async def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
         if position.kind == "time":
             found = await checked_offsets(target, [topic], max(0, position.value), earliest.offsets)
-            return {each: latest[each] if offset < 0 else offset for (_, each), offset in found.items()}
+            return {
+                partition: latest[partition] if offset < 0 else offset
+                for (_, partition), offset in found.items()
+            }
         if position.kind == "before_end":
-            return {each: end - position.value for each, end in latest.items()}
+            return {partition: end - position.value for partition, end in latest.items()}
         return latest if position == END else dict.fromkeys(online, position.value)
 
     starts = await offsets_of(query.start, ends)
     stops = await offsets_of(query.until, highs)
     ranges = {}
-    for each in online:
-        asked = resumed[each] if resumed else range(starts[each], stops[each])
-        ranges[each] = range(max(asked.start, firsts[each]), min(asked.stop, ends[each]))
+    for partition in online:
+        asked = resumed[partition] if resumed else range(starts[partition], stops[partition])
+        ranges[partition] = range(max(asked.start, firsts[partition]), min(asked.stop, ends[partition]))
     notes = [
-        f"{topic.name}-{each} was not read: {error.reason}" for (_, each), error in earliest.failures.items()
+        f"{topic.name}-{partition} was not read: {error.reason}"
+        for (_, partition), error in earliest.failures.items()
     ]
     if not query.follow:
         notes += [
-            f"{HIDDEN} {topic.name}-{each} from offset {ends[each]} on"
-            for each in online
-            if ends[each] < min(stops[each], highs[each])
+            f"{HIDDEN} {topic.name}-{partition} from offset {ends[partition]} on"
+            for partition in online
+            if ends[partition] < min(stops[partition], highs[partition])
         ]
     notes += _notes_on_positions(query, max(highs.values(), default=0))
     return TopicRanges(topic, ranges, ends, offline, tuple(notes))
@@ -70,10 +76,10 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
 def _notes_on_positions(query: RecordQuery, end: int) -> Iterator[str]:
     start = query.start
     until = query.until
-    for each in (start, until):
-        if each.kind == "offset" and each.value > end and (each is start or each.value >= _LIKE_TIME):
-            hint = "; write a time like 2025-01-31 or @1700000000000" if each.value >= _LIKE_TIME else ""
-            yield f"offset {each.value} is beyond the end of {query.topic}{hint}"
+    for bound in (start, until):
+        if bound.kind == "offset" and bound.value > end and (bound is start or bound.value >= _LIKE_TIME):
+            hint = "; write a time like 2025-01-31 or @1700000000000" if bound.value >= _LIKE_TIME else ""
+            yield f"offset {bound.value} is beyond the end of {query.topic}{hint}"
     sign = {"offset": 1, "time": 1, "before_end": -1}.get(start.kind)
     if sign and start.kind == until.kind and sign * start.value >= sign * until.value:
         yield "the range is empty: it does not end after its start"
@@ -83,21 +89,24 @@ async def offsets_at(
     target: Target, topic: CachedTopic, partitions: Iterable[int], timestamp: int, *, stable: bool = False
 ) -> dict[int, int]:
     """The offsets of all the partitions. With `stable`, LATEST is the last stable offset."""
-    keys = [(topic.name, each) for each in partitions]
+    keys = [(topic.name, partition) for partition in partitions]
     found = await list_offsets(target, [topic], timestamp, partitions=keys, committed_only=stable)
-    return {each: offset for (_, each), offset in found.complete().items()}
+    return {partition: offset for (_, partition), offset in found.complete().items()}
 
 
 def require_online(topic: str, offline: Iterable[int]) -> None:
     """Raise OperationError if any partition is offline."""
-    if names := ", ".join(f"{topic}-{each}" for each in offline):
+    if names := ", ".join(f"{topic}-{partition}" for partition in offline):
         raise OperationError(FailureKind.UNAVAILABLE, f"no leader serves {names}", "See `kraft doctor`.")
 
 
 def format_cursor(ranges: Mapping[int, range]) -> str | None:
     """Write ranges like `0:5-100,2:0-7`. Returns None if all ranges are empty."""
     return (
-        ",".join(f"{each}:{span.start}-{span.stop}" for each, span in sorted(ranges.items()) if span) or None
+        ",".join(
+            f"{partition}:{span.start}-{span.stop}" for partition, span in sorted(ranges.items()) if span
+        )
+        or None
     )
 
 

@@ -112,8 +112,8 @@ class TopicScan:
         """The offsets at which a forward scan continues."""
         remaining = self._merge.remaining
         return {
-            each: remaining[each].start if each in remaining else span.stop
-            for each, span in self.resolved.ranges.items()
+            partition: remaining[partition].start if partition in remaining else span.stop
+            for partition, span in self.resolved.ranges.items()
             if span
         }
 

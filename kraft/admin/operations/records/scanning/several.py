@@ -44,9 +44,9 @@ class TopicsScan:
         self.matched = 0
         self.group: str | None = None
         """The group whose offsets move."""
-        self.total = sum(each.total for each in scans)
-        self.notes = tuple(dict.fromkeys(note for each in scans for note in each.resolved.notes))
-        self.has_gaps = any(each.resolved.offline for each in scans)
+        self.total = sum(scan.total for scan in scans)
+        self.notes = tuple(dict.fromkeys(note for scan in scans for note in scan.resolved.notes))
+        self.has_gaps = any(scan.resolved.offline for scan in scans)
         self._limit = scans[0].decoder.query.limit or ENDLESS
 
     @classmethod
@@ -54,29 +54,29 @@ class TopicsScan:
         """Check the queries, and look up their offsets; raises OperationError."""
         if len(queries) > MAX_TOPICS:
             raise invalid(f"too many topics: {len(queries):,}", f"Read up to {MAX_TOPICS} topics at once.")
-        return cls([await TopicScan.prepare(target, each) for each in queries])
+        return cls([await TopicScan.prepare(target, query) for query in queries])
 
     @property
     def scanned(self) -> int:
         """The number of records that were read."""
-        return sum(each.scanned for each in self.scans)
+        return sum(scan.scanned for scan in self.scans)
 
     @property
     def done(self) -> int:
         """The number of offsets that need no more reading."""
-        return sum(each.done for each in self.scans)
+        return sum(scan.done for scan in self.scans)
 
     @property
     def following(self) -> bool:
         """Whether only new records are left."""
-        return all(each.following for each in self.scans)
+        return all(scan.following for scan in self.scans)
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """The scans' warnings so far. Among several topics, each warning names its topic."""
         if len(self.scans) == 1:
             return self.scans[0].warnings
-        return tuple(f"{each.decoder.query.topic}: {note}" for each in self.scans for note in each.warnings)
+        return tuple(f"{scan.decoder.query.topic}: {note}" for scan in self.scans for note in scan.warnings)
 
     async def records(self) -> AsyncGenerator[list[ReadRecord]]:
         """Yield lists of records, about two a second even without records. Raises OperationError."""
@@ -92,9 +92,9 @@ class TopicsScan:
     async def _merged(self) -> AsyncGenerator[list[ReadRecord]]:
         async with AsyncExitStack() as stack:
             unfinished = {
-                each: await stack.enter_async_context(aclosing(_of_scan(each))) for each in self.scans
+                scan: await stack.enter_async_context(aclosing(_of_scan(scan))) for scan in self.scans
             }
-            waiting = {each: deque[ReadRecord]() for each in self.scans}
+            waiting = {scan: deque[ReadRecord]() for scan in self.scans}
             running: dict[TopicScan, asyncio.Future[list[ReadRecord] | None]] = {}
             stack.push_async_callback(_cancel, running)
             while unfinished:
@@ -102,12 +102,12 @@ class TopicsScan:
                     if not waiting[scan] and scan not in running:
                         running[scan] = asyncio.ensure_future(anext(steps, None))
                 await asyncio.wait(running.values(), return_when=asyncio.FIRST_COMPLETED)
-                for scan in [each for each, step in running.items() if step.done()]:
+                for scan in [scan for scan, step in running.items() if step.done()]:
                     if (records := running.pop(scan).result()) is None:
                         del unfinished[scan]
                     else:
                         waiting[scan] += records
-                needed = [waiting[each] for each in unfinished if not each.following]
+                needed = [waiting[scan] for scan in unfinished if not scan.following]
                 yield _oldest(list(waiting.values()), needed)
 
 
@@ -121,7 +121,7 @@ def _oldest(queues: list[deque[ReadRecord]], needed: list[deque[ReadRecord]]) ->
     """Take the oldest records, until a `needed` queue is empty: its next record may be older."""
     released = []
     while any(queues) and all(needed):
-        released.append(min(filter(None, queues), key=lambda each: each[0].stored.timestamp).popleft())
+        released.append(min(filter(None, queues), key=lambda queue: queue[0].stored.timestamp).popleft())
     return released
 
 

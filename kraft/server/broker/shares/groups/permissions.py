@@ -54,13 +54,13 @@ async def describe(call: Screening, message: ShareGroupDescribeRequest) -> Share
     response: ShareGroupDescribeResponse = await call.handle(replace(message, group_ids=allowed))
     groups = await call.finish(collect(_Described(*denial, group) for group, denial in refused))
     response.groups = groups + await call.finish(
-        collect_nested(_shown(call, each) for each in response.groups)
+        collect_nested(_shown(call, group) for group in response.groups)
     )
     return response
 
 
 def _shown(call: Screening, group: _Described) -> Steps[_Described]:
-    assigned = (each.topic_name for member in group.members for each in member.assignment.topic_partitions)
+    assigned = (topic.topic_name for member in group.members for topic in member.assignment.topic_partitions)
     if denial := (yield from first_hidden(call, assigned)):
         return _Described(*denial, group.group_id)
     if group.authorized_operations != NOT_REQUESTED:
@@ -93,12 +93,12 @@ async def describe_offsets(
             )
             refusals[group.group_id].append(await call.finish(steps))
     response: DescribeShareGroupOffsetsResponse = await call.handle(replace(message, groups=asked))
-    for each in response.groups:
-        each.topics = await call.keep(
-            each.topics, lambda topic: call.sees(ResourceType.TOPIC, topic.topic_name)
+    for described in response.groups:
+        described.topics = await call.keep(
+            described.topics, lambda topic: call.sees(ResourceType.TOPIC, topic.topic_name)
         )
-        if refusals.get(each.group_id) and not each.error_code:
-            each.topics += refusals[each.group_id].popleft()
+        if refusals.get(described.group_id) and not described.error_code:
+            described.topics += refusals[described.group_id].popleft()
     response.groups += await call.finish(
         collect(_Offsets(group.group_id, [], *denial) for group, denial in refused_groups)
     )

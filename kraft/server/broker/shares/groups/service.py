@@ -175,7 +175,9 @@ class ShareGroupService:
             await self._groups.submit(
                 group_id, lambda shard, *_: shard.shares.begin_reset(group_id, offsets.items())
             )
-            changes = StateChanges({topic.topic_id: each for topic, each in offsets.items()}, {})
+            changes = StateChanges(
+                {topic.topic_id: topic_offsets for topic, topic_offsets in offsets.items()}, {}
+            )
             await self._change_states(group_id, changes, is_reset=True)
 
     async def delete_offsets(self, group_id: str, topic_ids: Collection[bytes]) -> set[bytes]:
@@ -349,8 +351,8 @@ class ShareGroupService:
         await self._tell_leaders(replaced)
         failed = {key.topic_id.bytes for key in failed_keys}
         done = StateChanges(
-            {key: each for key, each in changes.initialize.items() if key not in failed},
-            {key: each for key, each in changes.delete.items() if key not in failed},
+            {key: partitions for key, partitions in changes.initialize.items() if key not in failed},
+            {key: partitions for key, partitions in changes.delete.items() if key not in failed},
         )
         await self._groups.submit(group_id, lambda shard, *_: shard.shares.finish(group_id, done))
         if failed:
@@ -363,7 +365,7 @@ class ShareGroupService:
             partition = self._context.metadata.image.topics.partition(key.topic_id.bytes, key.partition)
             if partition is not None:
                 by_leader.setdefault(partition.leader, []).append(name_of(key))
-        await asyncio.gather(*(self._tell_leader(*each) for each in by_leader.items()))
+        await asyncio.gather(*(self._tell_leader(*notice) for notice in by_leader.items()))
 
     async def _tell_leader(self, broker_id: int, names: list[bytes]) -> None:
         with suppress(PeerError, KafkaError):

@@ -79,11 +79,13 @@ class TaskCounter:
         self, group_ids: Sequence[str], is_visible: Callable[[str], bool] = lambda _: True
     ) -> list[GroupTasks]:
         """The tasks of each group in its visible topics, and an error if a coordinator has not answered."""
-        owned = await asyncio.gather(*(self._partitions_of(each) for each in group_ids))
+        owned = await asyncio.gather(*(self._partitions_of(group_id) for group_id in group_ids))
         errors = {
-            name: each for name, each in zip(group_ids, owned, strict=True) if isinstance(each, ErrorCode)
+            name: partitions
+            for name, partitions in zip(group_ids, owned, strict=True)
+            if isinstance(partitions, ErrorCode)
         }
-        keys = [key for each in owned if isinstance(each, list) for key in each]
+        keys = [key for partitions in owned if isinstance(partitions, list) for key in partitions]
         states = await self._stored_states(keys)
         by_leader: dict[int, list[_Question]] = defaultdict(list)
         for key, stored in zip(keys, states, strict=True):
@@ -93,20 +95,22 @@ class TaskCounter:
                 question = _Question(key.group_id, topic.name, key.topic_id.bytes, key.partition, *stored)
                 by_leader[partition.leader].append(question)
         found: dict[str, list[PartitionTasks]] = defaultdict(list)
-        replies = await asyncio.gather(*(self._ask(*each) for each in by_leader.items()))
+        replies = await asyncio.gather(*(self._ask(*questions) for questions in by_leader.items()))
         for questions, answers in zip(by_leader.values(), replies, strict=True):
             for question, answer in zip(questions, answers, strict=True):
                 found[question.group_id].append(answer)
                 if question.start_offset is None and answer.start_offset is None:
                     errors[question.group_id] = ErrorCode.COORDINATOR_NOT_AVAILABLE
-        return [GroupTasks(each, errors.get(each, 0), tuple(found[each])) for each in group_ids]
+        return [
+            GroupTasks(group_id, errors.get(group_id, 0), tuple(found[group_id])) for group_id in group_ids
+        ]
 
     async def _partitions_of(self, group_id: str) -> list[ShareKey] | ErrorCode:
         """The initialized share partitions of a group. Any other group has none."""
 
         def read(shard: GroupShard, *_: float) -> list[ShareKey]:
             topics = shard.shares.stored(group_id).initialized if shard.is_share(group_id) else {}
-            ids = {UUID(bytes=topic_id): each.partitions for topic_id, each in topics.items()}
+            ids = {UUID(bytes=topic_id): topic.partitions for topic_id, topic in topics.items()}
             return [
                 ShareKey(group_id, topic_id, index) for topic_id, indexes in ids.items() for index in indexes
             ]
@@ -127,10 +131,10 @@ class TaskCounter:
         except TimeoutError:
             return [(None, 0)] * len(keys)
         return [
-            (each.start_offset, max(0, each.delivery_complete_count))
-            if isinstance(each, StoredState)
-            else (UNSET if each is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None, 0)
-            for each in states
+            (state.start_offset, max(0, state.delivery_complete_count))
+            if isinstance(state, StoredState)
+            else (UNSET if state is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None, 0)
+            for state in states
         ]
 
     async def _ask(self, leader: int, questions: list[_Question]) -> list[PartitionTasks]:
@@ -149,7 +153,7 @@ class TaskCounter:
                 answers += msgspec.convert(reply.value, list[PartitionTasks])
             else:
                 break
-        return answers + [each.unanswered() for each in questions[len(answers) :]]
+        return answers + [question.unanswered() for question in questions[len(answers) :]]
 
     async def answer(self, questions: object) -> CallResult:
         """The leader's reply to TASKS. Raises KafkaError."""

@@ -113,7 +113,11 @@ async def _append(
 
 
 def _check_reserve(context: ShareContext, replica: LocalReplica, size: int, shortage: str) -> None:
-    taken = sum(each.role.reserve_taken for each in context.replicas if isinstance(each.role, LeaderRole))
+    taken = sum(
+        local_replica.role.reserve_taken
+        for local_replica in context.replicas
+        if isinstance(local_replica.role, LeaderRole)
+    )
     volume = context.log_directories.reserve.volume_of(replica.log.directory)
     if volume.is_exhausted or taken + size > volume.reserve // RESERVE_PARTS:
         raise KafkaError(

@@ -184,15 +184,15 @@ class DeadLetterWriter:
         """A batch of dead letters. A record that needed compression in its topic is compressed again."""
         now_ms = self._broker.clock.wall_ms()
         codec = group[0].compression
-        records = [(now_ms, each.key, each.value, each.headers) for each in group]
+        records = [(now_ms, letter.key, letter.value, letter.headers) for letter in group]
         if codec is Compression.NONE or BATCH_OVERHEAD + group[0].size <= limit:
             return build_batch(records)
         return await self._context.records.search(in_thread(lambda: build_batch(records, compression=codec)))
 
     async def _send(self, topic: TopicImage, group: list[DeadLetter], batch: bytes) -> None:
         await send_dead_letters(self._broker, topic, self._replica.index % len(topic.partitions), batch)
-        for each in group:
-            self._core.archive(each.offset, has_dead_letter=True)
+        for letter in group:
+            self._core.archive(letter.offset, has_dead_letter=True)
         self._on_archived()
 
     async def _topic(self, name: str) -> TopicImage:

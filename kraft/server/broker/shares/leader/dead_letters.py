@@ -161,7 +161,7 @@ class DeadLetterReader:
         }
         if record is None:
             facts["record.missing"] = "true"
-        headers = [each for each in record.headers if not each[0].startswith(PREFIX)] if record else []
+        headers = [header for header in record.headers if not header[0].startswith(PREFIX)] if record else []
         headers += [(PREFIX + name, str(value).encode()) for name, value in facts.items()]
         headers += error_headers(error)
         key, value = (record.key, record.value) if record and self._copies else (None, None)
@@ -176,12 +176,12 @@ def grouped(dead_letters: Iterable[DeadLetter], room: int) -> Iterator[list[Dead
     """Groups of at most `room` bytes. A larger dead letter is a group of its own."""
     group: list[DeadLetter] = []
     size = 0
-    for each in dead_letters:
-        if group and size + each.size > room:
+    for letter in dead_letters:
+        if group and size + letter.size > room:
             yield group
             group = []
             size = 0
-        group.append(each)
-        size += each.size
+        group.append(letter)
+        size += letter.size
     if group:
         yield group

@@ -502,7 +502,7 @@ class SharePartitionDriver:
         def reported() -> list[str]:
             key = self.replica.key
             epoch = self.role.epoch
-            return [each.reporter for each in self.sessions if each.report_epochs.get(key) == epoch]
+            return [session.reporter for session in self.sessions if session.report_epochs.get(key) == epoch]
 
         def end_grace() -> None:
             core.end_grace(self._now())

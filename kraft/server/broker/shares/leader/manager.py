@@ -110,7 +110,7 @@ class SharePartitionManager:
         if SHARE_GROUP_STATE not in image.topics or not allows(image, Level.QUEUES):
             return SparedRecords({}, is_complete=image.offset >= 0)
         groups = image.configs.names(ConfigResourceType.GROUP, _DEAD_LETTER_TOPIC)
-        if not any(image.configs.group(each)[_DEAD_LETTER_TOPIC] for each in groups):
+        if not any(image.configs.group(group_id)[_DEAD_LETTER_TOPIC] for group_id in groups):
             return SparedRecords({})
         archiving, is_complete = await self.context.persister.find_archiving()
         if not is_complete and not image.topics.by_name[SHARE_GROUP_STATE].is_restoring:

@@ -54,12 +54,14 @@ class _Progress(msgspec.Struct, frozen=True):
         if not self.is_complete:
             return 0
         starts = self.starts.get(partition.key, ())
-        return max(0, min((_kept(partition, it.open_offset, it.log_epoch) for it in starts), default=0))
+        return max(
+            0, min((_kept(partition, start.open_offset, start.log_epoch) for start in starts), default=0)
+        )
 
     def note_deletion(self, partition: LocalReplica, offsets: range) -> None:
-        for each in self.starts.get(partition.key, ()):
-            start = _kept(partition, each.offset, each.log_epoch)
-            self.report(key_of(each.name).group_id, start, partition, offsets)
+        for stored in self.starts.get(partition.key, ()):
+            start = _kept(partition, stored.offset, stored.log_epoch)
+            self.report(key_of(stored.name).group_id, start, partition, offsets)
 
 
 def _kept(partition: LocalReplica, offset: int, log_epoch: int) -> int:
@@ -94,9 +96,9 @@ class TaskRetention:
         if not is_complete and not states.is_restoring:  # a restore reports its own problems
             _EVENTS.warning("share.tasks.unknown", reason="a share coordinator does not reply")
         starts: dict[TopicIdPartition, list[StoredStart]] = defaultdict(list)
-        async for each in in_turns(found, self._context.clock):
-            share = key_of(each.name)
-            starts[share.topic_id.bytes, share.partition].append(each)
+        async for stored in in_turns(found, self._context.clock):
+            share = key_of(stored.name)
+            starts[share.topic_id.bytes, share.partition].append(stored)
         return _Progress(starts, is_complete, self._report)
 
     def _report(self, group_id: str, start: int, partition: LocalReplica, offsets: range) -> None:

@@ -147,8 +147,8 @@ class StoredBatches:
 
     def finish(self, start: int) -> None:
         """End an acquisition. Keeps only the batches that are in memory, and have offsets from `start` on."""
-        self._windows = [each for each in self._windows if each.size and each.end > start]
-        self._kept.note(self, sum([each.size for each in self._windows]))
+        self._windows = [window for window in self._windows if window.size and window.end > start]
+        self._kept.note(self, sum([window.size for window in self._windows]))
 
     def clear(self) -> None:
         """Keep nothing."""

@@ -110,7 +110,7 @@ class ShareCoordinator:
         """Answer APPLY. The commands are decided before the link's next message is read."""
         if not 0 < len(commands) <= COMMANDS_PER_CALL:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call has 1 to {COMMANDS_PER_CALL} commands")
-        futures = [self.apply(*decode_command(each)) for each in commands]
+        futures = [self.apply(*decode_command(command)) for command in commands]
         waiting = futures.copy()
         result: asyncio.Future[CallResult] = asyncio.get_running_loop().create_future()
 
@@ -120,7 +120,7 @@ class ShareCoordinator:
             if waiting:
                 waiting[-1].add_done_callback(advance)
             else:
-                resolve(result, CallResult([encode_outcome(outcome_of(each)) for each in futures]))
+                resolve(result, CallResult([encode_outcome(outcome_of(future)) for future in futures]))
 
         advance()
         return result

@@ -172,7 +172,9 @@ class StatePersister:
 
     async def summaries(self, keys: Sequence[ShareKey]) -> list[StoredState | ErrorCode]:
         """The states without their batches."""
-        return [_state_of(each) for each in await self._ask_all([ReadSummary(name_of(key)) for key in keys])]
+        return [
+            _state_of(outcome) for outcome in await self._ask_all([ReadSummary(name_of(key)) for key in keys])
+        ]
 
     async def peek(self, keys: Sequence[ShareKey]) -> list[StoredState | ErrorCode]:
         """The states as `read` gives them. The read names the stored leader epoch, and so fences nobody."""
@@ -203,8 +205,8 @@ class StatePersister:
         topic = self._context.metadata.image.topics.get(SHARE_GROUP_STATE)
         shards = range(0 if topic is None else len(topic.partitions))
         outcomes = await self._ask_all([command(shard) for shard in shards])
-        replies = [each for each in outcomes if isinstance(each, list)]
-        return [each for reply in replies for each in reply], len(replies) == len(outcomes)
+        replies = [outcome for outcome in outcomes if isinstance(outcome, list)]
+        return [outcome for reply in replies for outcome in reply], len(replies) == len(outcomes)
 
     async def change(self, new: Mapping[ShareKey, int], old: Mapping[ShareKey, int | None]) -> set[ShareKey]:
         """Initialize `new` and replace `old` at the same time, so that neither holds up the other.
@@ -248,7 +250,7 @@ class StatePersister:
         deadline = self._monotonic() + SHORT_RETRY_TIMEOUT
         for start in range(0, len(commands), COMMANDS_PER_CALL):
             part = commands[start : start + COMMANDS_PER_CALL]
-            outcomes += await asyncio.gather(*(self._ask(each, deadline) for each in part))
+            outcomes += await asyncio.gather(*(self._ask(command, deadline) for command in part))
         return outcomes
 
 
