@@ -98,7 +98,15 @@ class Tap:
                     offsets = tuple(range(batch.first_offset, batch.last_offset + 1))
                     index = part.partition_index
                     verdict = Verdict.GIVE_BACK if batch.is_given_back else verdict
-                    yield Acknowledging(client, now(), queue.group, self.session, index, offsets, verdict)
+                    yield Acknowledging(
+                        client=client,
+                        at=now(),
+                        group=queue.group,
+                        session=self.session,
+                        partition=index,
+                        offsets=offsets,
+                        verdict=verdict,
+                    )
 
     def _collect(self, _: object = None) -> None:
         while self._calls and self._calls[0].response.done():
@@ -121,13 +129,13 @@ class Tap:
             outcome = _OUTCOMES.get(ErrorCode.of(code), Outcome.UNKNOWN)
             note(
                 Answered(
-                    client,
-                    now(),
-                    queue.group,
-                    self.session,
-                    acknowledgement.partition,
-                    acknowledgement.offsets,
-                    outcome,
+                    client=client,
+                    at=now(),
+                    group=queue.group,
+                    session=self.session,
+                    partition=acknowledgement.partition,
+                    offsets=acknowledgement.offsets,
+                    outcome=outcome,
                 )
             )
         if is_fetch and (found := acquired_in(response, queue.topic).deliveries):
@@ -140,7 +148,18 @@ class Tap:
                 for delivery in found
             )
             counts = tuple(delivery.count for delivery in found)
-            note(Acquired(client, now(), queue.group, self.session, self._broker, reads, counts, call.began))
+            note(
+                Acquired(
+                    client=client,
+                    at=now(),
+                    group=queue.group,
+                    session=self.session,
+                    broker=self._broker,
+                    records=reads,
+                    counts=counts,
+                    began=call.began,
+                )
+            )
 
 
 def acquired_in(response: Any, name: str) -> deliveries.Acquired:

@@ -45,15 +45,15 @@ async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[S
         async for matches in steps:
             records = await scan.decoder.decode(matches)
             yield SearchStep(
-                records,
-                scan.scanned,
-                scan.matched,
-                scan.done,
-                scan.total,
-                scan.cursor,
-                scan.following,
-                scan.resolved.notes + scan.warnings,
-                scan.resolved.offline,
+                records=records,
+                scanned=scan.scanned,
+                matched=scan.matched,
+                done=scan.done,
+                total=scan.total,
+                cursor=scan.cursor,
+                following=scan.following,
+                notes=scan.resolved.notes + scan.warnings,
+                offline=scan.resolved.offline,
             )
 
 

@@ -159,14 +159,14 @@ async def plan_copy(
     codec = None if options.compression is None else options.compression.name.lower()
     problems = {name: str(error) for name, error in failures.items()}
     return CopyPlan(
-        tuple(topics),
-        groups,
-        options.transactions,
-        options.skip_undecodable,
-        notes,
-        codec,
-        problems,
-        options.append,
+        topics=tuple(topics),
+        groups=groups,
+        transactions=options.transactions,
+        skip_undecodable=options.skip_undecodable,
+        notes=notes,
+        compression=codec,
+        problems=problems,
+        append=options.append,
     )
 
 
@@ -232,17 +232,17 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         if any(left.values()):
             notes += await self._notes_on_tombstones(query, written_at_ms)
         return TopicCopy(
-            replace(query, cursor=format_cursor(left)),
-            topic_id_of(topic),
-            name,
-            len(topic.partitions),
-            sum(map(len, left.values())),
-            create,
-            positions is not None,
-            (*unread, *(f"{name}: {note}" for note in notes)),
-            {partition: min(span.start, ends[partition]) for partition, span in left.items()},
-            back.offsets,
-            leads_back,
+            query=replace(query, cursor=format_cursor(left)),
+            topic_id=topic_id_of(topic),
+            destination=name,
+            partitions=len(topic.partitions),
+            offsets=sum(map(len, left.values())),
+            create=create,
+            resumes=positions is not None,
+            notes=(*unread, *(f"{name}: {note}" for note in notes)),
+            starts={partition: min(span.start, ends[partition]) for partition, span in left.items()},
+            promoted=back.offsets,
+            leads_back=leads_back,
         )
 
     async def _widened(

@@ -182,7 +182,15 @@ class WayBackWriter(CopyWriter):
             identity = producer.producer_id, producer.epoch
             self._window.reopen()
             await self.store(
-                CopyCheckpoint({}, {}, epochs or {}, announced, identity, sequences, carried or {})
+                CopyCheckpoint(
+                    positions={},
+                    runs={},
+                    epochs=epochs or {},
+                    announced=announced,
+                    producer=identity,
+                    sequences=sequences,
+                    carried=carried or {},
+                )
             )
             for partition, runs in announced.items():
                 self._sent[partition] += sum(run.length for run in runs)

@@ -152,13 +152,13 @@ def _avro_codec(schema: ParsedAvro, text: str) -> SchemaCodec:
 
 def _protobuf_codec(messages: ProtobufMessages) -> SchemaCodec:
     return SchemaCodec(
-        ValueFormat.PROTOBUF,
-        messages.read_indexed,
-        messages.read,
-        messages.write,
-        messages.schema,
-        messages.columns,
-        messages.written_indexes,
+        format=ValueFormat.PROTOBUF,
+        framed=messages.read_indexed,
+        bare=messages.read,
+        write=messages.write,
+        schema=messages.schema,
+        columns=messages.columns,
+        preamble=messages.written_indexes,
     )
 
 

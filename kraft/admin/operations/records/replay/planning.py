@@ -162,13 +162,13 @@ class _Letters:
             return None
         addressees = [destinations.shared.addressees(*topic_groups) for topic_groups in self._groups.items()]
         return LetterChoice(
-            dict(destinations.counts),
-            self._returning,
-            self._replayed,
-            self._again,
-            self._reads_tasks,
-            self._merged,
-            audience_text(addressees),
+            destinations=dict(destinations.counts),
+            returning=self._returning,
+            replayed=self._replayed,
+            again=self._again,
+            reads_tasks=self._reads_tasks,
+            merged=self._merged,
+            audience=audience_text(addressees),
         )
 
 
@@ -222,19 +222,22 @@ async def plan_replay(
         notes += (unmarked_note(query.topic),)
     is_returning = choice is not None and choice.returning == found.count
     return ReplayPlan(
-        replace(query, cursor=format_cursor(found.ranges), last=None, newest_first=False, max_seconds=None),
-        scan.resolved.topic.topic_id.hex(),
-        destination or ", ".join(sorted(destinations.counts)) or query.topic,
-        keep_partitions or (not partitioner and (is_returning or destination in (None, query.topic))),
-        keep_timestamps,
-        found.count,
-        found.size,
-        await scan.decoder.decode(found.sample),
-        notes + _notes_on_rest(scan),
-        route.hashing,
-        header_changes,
-        choice,
-        route,
+        query=replace(
+            query, cursor=format_cursor(found.ranges), last=None, newest_first=False, max_seconds=None
+        ),
+        topic_id=scan.resolved.topic.topic_id.hex(),
+        destination=destination or ", ".join(sorted(destinations.counts)) or query.topic,
+        keep_partitions=keep_partitions
+        or (not partitioner and (is_returning or destination in (None, query.topic))),
+        keep_timestamps=keep_timestamps,
+        count=found.count,
+        size=found.size,
+        sample=await scan.decoder.decode(found.sample),
+        notes=notes + _notes_on_rest(scan),
+        partitioner=route.hashing,
+        header_changes=header_changes,
+        letters=choice,
+        route=route,
     )
 
 

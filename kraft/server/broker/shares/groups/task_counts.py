@@ -241,13 +241,13 @@ def _stored_start(question: _Question, settings: ShareSettings, log: range) -> i
 def _of_loaded(summary: ShareSummary, now_ms: int) -> PartitionTasks:
     counters = summary.counters
     counts = TaskCounts(
-        summary.in_flight,
-        summary.backing_off,
-        summary.awaiting_dead_letter,
-        counters.redelivered,
-        counters.rejected + counters.exhausted,
-        counters.dead_lettered,
-        summary.dead_letter_problem,
+        in_flight=summary.in_flight,
+        backing_off=summary.backing_off,
+        awaiting_dead_letter=summary.awaiting_dead_letter,
+        redeliveries=counters.redelivered,
+        failed=counters.rejected + counters.exhausted,
+        dead_lettered=counters.dead_lettered,
+        dead_letter_problem=summary.dead_letter_problem,
     )
     oldest_ms = _age(summary.oldest_timestamp_ms, now_ms) if summary.depth else 0
     return PartitionTasks(
