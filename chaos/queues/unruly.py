@@ -20,9 +20,9 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.metadata_client import MetadataRequest
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.sharing.acknowledgements import GAP, RENEW, Acknowledgement, Acknowledgements
 from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import Acquired, Outcome, PartitionId
-from kraft.client.sharing.locks import GAP, RENEW, Acknowledgement, Acknowledgements
 from kraft.client.sharing.requests import SessionRequests
 
 TIMEOUT = 6.0

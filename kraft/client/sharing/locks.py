@@ -1,7 +1,7 @@
-"""Tracks the locks of one share session, and the acknowledgements that have yet to be confirmed.
+"""Tracks the locks of one share session.
 
-A broker undoes all acknowledgements of a partition if one names a lock that has expired. A refused list is
-therefore halved and sent again, until only the deliveries that fail alone count as lost.
+A delivery is *open* from its fetch until the broker confirms its outcome, or until its lock is *lost*. The
+lock of an open delivery is renewed until the application *settles* the delivery, by choosing an outcome.
 
 kraft-node lets a member *claim* its locks from a new leader, within a grace. Each acknowledgement is such a
 claim. So the locks of a partition whose broker fails or resigns are not lost, but *in doubt*:
@@ -16,15 +16,17 @@ therefore renewed several times within the grace.
 """
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from time import monotonic
-from typing import NamedTuple
 
+from kraft.client.sharing.acknowledgements import (
+    GAP,
+    RENEW,
+    Acknowledgement,
+    Acknowledgements,
+    UnsentAcknowledgements,
+)
 from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, PartitionId
-
-GAP = 0
-RENEW = 4
-"""The acknowledgement types beside those of `Outcome`."""
 
 _RENEWALS_PER_LOCK = 3
 _RENEWALS_PER_GRACE = 5
@@ -32,21 +34,8 @@ _CLAIM_PAUSE = 0.1
 """Seconds before a partition's claims are repeated, while its leader is unknown or is loading."""
 
 
-class Acknowledgement(NamedTuple):
-    """An acknowledgement of the offsets `first` to `last`. Gaps and unreadable offsets have no delivery."""
-
-    first: int
-    last: int
-    kind: int
-    delivery: Delivery | None = None
-
-
-Acknowledgements = dict[PartitionId, list[Acknowledgement]]
-"""The acknowledgements of one request, ascending in each partition."""
-
-
 class Locks:
-    """The deliveries of one share session that are neither confirmed nor lost. Times are seconds."""
+    """The open deliveries of one share session. Times are seconds."""
 
     def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self.duration = math.inf
@@ -55,61 +44,60 @@ class Locks:
         """The time for claims. 0 if the broker takes no claims; None until the broker has told."""
         self._clock = clock
         self._open: dict[PartitionId, dict[int, Delivery]] = {}
-        self._used: dict[PartitionId, None] = {}
-        """The partitions that may have open deliveries. `_open` also keeps each idle partition."""
+        """The open deliveries by their offset. A partition stays here while it is idle."""
+        self._recent_partitions: dict[PartitionId, None] = {}
+        """An ordered set of the partitions that may have open deliveries. It spares a scan of idle ones."""
         self._renewed_at: dict[Delivery, float] = {}
         """The unsettled deliveries, oldest lock first."""
-        self._fresh: dict[PartitionId, dict[int, Acknowledgement]] = {}
-        self._repeats: dict[PartitionId, list[list[Acknowledgement]]] = {}
-        self._renewing: set[PartitionId] = set()
-        """The partitions whose unsent acknowledgements may include renewals."""
-        self._pauses: dict[PartitionId, float] = {}
-        """The times before which a partition's acknowledgements are not sent."""
-        self._doubts: dict[PartitionId, float] = {}
+        self._in_doubt_until: dict[PartitionId, float] = {}
         """The times at which a partition's locks in doubt are given up."""
+        self._unsent = UnsentAcknowledgements()
 
     @property
     def partitions(self) -> list[PartitionId]:
         """The partitions with open deliveries."""
-        self._used = {place: None for place in self._used if self._open.get(place)}
-        return list(self._used)
+        in_use = [place for place in self._recent_partitions if self._open.get(place)]
+        self._recent_partitions = dict.fromkeys(in_use)
+        return in_use
 
     @property
     def topics(self) -> set[str]:
         """The topics with open deliveries."""
-        return {
-            next(iter(by_offset.values())).partition.topic for by_offset in self._open.values() if by_offset
-        }
+        topics = set()
+        for by_offset in self._open.values():
+            if by_offset:
+                any_delivery = next(iter(by_offset.values()))
+                topics.add(any_delivery.partition.topic)
+        return topics
 
     @property
     def settled(self) -> list[Delivery]:
         """The deliveries whose outcome the broker has yet to confirm."""
         return [
             delivery
-            for known in self._open.values()
-            for delivery in known.values()
+            for by_offset in self._open.values()
+            for delivery in by_offset.values()
             if delivery.outcome is not None
         ]
 
     @property
     def unsent(self) -> list[PartitionId]:
         """The partitions whose acknowledgements are due for a request."""
-        waiting = [*self._repeats, *(place for place in self._fresh if place not in self._repeats)]
-        return [place for place in waiting if place not in self._pauses] if self._pauses else waiting
+        return self._unsent.due_partitions
 
     @property
     def has_renewals(self) -> bool:
         """Whether the next request may have to renew locks."""
-        return any(place not in self._pauses for place in self._renewing)
+        return self._unsent.has_renewals
 
     @property
     def is_pausing(self) -> bool:
         """Whether acknowledgements wait for the end of a pause."""
-        return bool(self._pauses)
+        return self._unsent.is_pausing
 
     def is_decided(self, place: PartitionId) -> bool:
         """Whether the partition's leader has confirmed or refused each claim."""
-        return place not in self._doubts and place not in self._repeats
+        return place not in self._in_doubt_until and not self._unsent.has_halves(place)
 
     def claims_in(self, place: PartitionId) -> int:
         """The number of a partition's locks that a new leader must take over."""
@@ -120,21 +108,26 @@ class Locks:
         """Whether the locks can outlive their share session."""
         return self.grace != 0 and self.duration < math.inf
 
+    # -- times ------------------------------------------------------------------------------------
+
     @property
-    def _interval(self) -> float:
+    def _renewal_interval(self) -> float:
         """The age at which a lock is renewed. From half that age on, a lock joins another renewal."""
         interval = self.duration / _RENEWALS_PER_LOCK
-        return min(interval, self.grace / _RENEWALS_PER_GRACE) if self.grace and self.can_claim else interval
+        if self.grace and self.can_claim:
+            return min(interval, self.grace / _RENEWALS_PER_GRACE)
+        return interval
 
     @property
     def next_renewal(self) -> float:
         """The time at which the oldest lock is renewed."""
-        return next(iter(self._renewed_at.values()), math.inf) + self._interval
+        oldest = next(iter(self._renewed_at.values()), math.inf)
+        return oldest + self._renewal_interval
 
     @property
     def next_events(self) -> tuple[float, ...]:
         """The times at which `renew` or `give_up` has work."""
-        return (self.next_renewal, *self._pauses.values(), *self._doubts.values())
+        return (self.next_renewal, *self._unsent.pause_ends, *self._in_doubt_until.values())
 
     def set_duration(self, duration: float) -> None:
         """Take the broker's lock time. After a rise, the held locks are shorter, and are renewed at once."""
@@ -146,23 +139,33 @@ class Locks:
         """Take the broker's grace. Returns the deliveries that are lost, because it takes no claims."""
         was_unknown = self.grace is None
         self.grace = grace
-        return self.lose() if was_unknown and not grace else []
+        if was_unknown and not grace:
+            return self.lose()
+        return []
 
     def _held_until(self, asked_at: float, locked_at: float) -> float:
         """The end of a lock, or of the grace of a leader that has taken over since the request."""
-        grace = self.grace if self.grace and self.can_claim else math.inf
-        return min(asked_at + grace, locked_at + self.duration)
+        lock_end = locked_at + self.duration
+        if self.grace and self.can_claim:
+            return min(asked_at + self.grace, lock_end)
+        return lock_end
+
+    # -- deliveries -------------------------------------------------------------------------------
 
     def acquire(
         self, place: PartitionId, acquired: Acquired, now: float, waited: float = 0.0, epoch: int = -1
     ) -> list[Delivery]:
         """Take the records of a fetch that has `waited` in a leader epoch. Returns their lost deliveries."""
-        known = self._open.setdefault(place, {})
-        self._used[place] = None
-        lost = self._lose(
-            [known[delivery.offset] for delivery in acquired.deliveries if delivery.offset in known]
-        )
-        held_until = self._held_until(now - waited, now)
+        by_offset = self._open.setdefault(place, {})
+        self._recent_partitions[place] = None
+
+        # The broker delivers an offset again only if the earlier delivery has lost its lock.
+        lost = [
+            by_offset[delivery.offset] for delivery in acquired.deliveries if delivery.offset in by_offset
+        ]
+        self._mark_lost(lost)
+
+        held_until = self._held_until(asked_at=now - waited, locked_at=now)
         can_claim = bool(self.grace)
         for delivery in acquired.deliveries:
             delivery.held_until = held_until
@@ -170,84 +173,81 @@ class Locks:
             delivery.can_claim = can_claim
             delivery.lock_epoch = epoch
             delivery.late_from = held_until
-            known[delivery.offset] = delivery
+            by_offset[delivery.offset] = delivery
             self._renewed_at[delivery] = now
-        if held_until < now + 2 * self._interval:
+
+        # A long fetch has used up much of the grace, so the regular renewal could come too late.
+        if held_until < now + 2 * self._renewal_interval:
             for delivery in acquired.deliveries:
-                self._queue_for(delivery)
-        for ranges, kind in ((acquired.gaps, GAP), (acquired.unreadable, Outcome.RELEASE)):
-            for offsets in ranges:
-                self._queue(place, Acknowledgement(offsets[0], offsets[-1], kind))
+                self._acknowledge(delivery)
+
+        for offsets in acquired.gaps:
+            self._unsent.add(place, Acknowledgement(offsets[0], offsets[-1], GAP))
+        for offsets in acquired.unreadable:
+            self._unsent.add(place, Acknowledgement(offsets[0], offsets[-1], Outcome.RELEASE))
         return lost
 
     def settle(self, delivery: Delivery, outcome: Outcome) -> None:
         """Queue the acknowledgement of a delivery, unless the delivery is lost."""
-        if self._renewed_at.pop(delivery, None) is not None:
+        if delivery in self._renewed_at:
+            del self._renewed_at[delivery]
             delivery.outcome = outcome
-            self._queue_for(delivery)
+            self._acknowledge(delivery)
 
     def renew(self, now: float) -> None:
         """Queue the renewals that are due, and end the pauses that are over."""
-        if self._pauses:
-            self._pauses = {place: end for place, end in self._pauses.items() if end > now}
-        if now >= self.next_renewal:
-            oldest = now - self._interval / 2
-            for delivery in [delivery for delivery, since in self._renewed_at.items() if since <= oldest]:
-                del self._renewed_at[delivery]
-                self._renewed_at[delivery] = now
-                self._queue_for(delivery)
+        self._unsent.end_pauses(now)
+        if now < self.next_renewal:
+            return
+        limit = now - self._renewal_interval / 2
+        due = [delivery for delivery, renewed_at in self._renewed_at.items() if renewed_at <= limit]
+        for delivery in due:
+            del self._renewed_at[delivery]  # so that the delivery moves to the end
+            self._renewed_at[delivery] = now
+            self._acknowledge(delivery)
 
-    def _queue_for(self, delivery: Delivery) -> None:
+    def _acknowledge(self, delivery: Delivery) -> None:
         """Queue the delivery's outcome, or else its renewal."""
         offset = delivery.offset
         kind = delivery.outcome or RENEW
-        self._queue(delivery.partition_id, Acknowledgement(offset, offset, kind, delivery))
+        self._unsent.add(delivery.partition_id, Acknowledgement(offset, offset, kind, delivery))
 
-    def _queue(self, place: PartitionId, acknowledgement: Acknowledgement) -> None:
-        self._fresh.setdefault(place, {})[acknowledgement.first] = acknowledgement
-        if acknowledgement.kind == RENEW:
-            self._renewing.add(place)
+    def _is_open(self, delivery: Delivery) -> bool:
+        """Whether the delivery is still open, and has not moved to another session."""
+        by_offset = self._open.get(delivery.partition_id)
+        return by_offset is not None and by_offset.get(delivery.offset) is delivery
 
-    def _has(self, delivery: Delivery) -> bool:
-        """Whether the delivery is still open, and has not moved."""
-        known = self._open.get(delivery.partition_id)
-        return known is not None and known.get(delivery.offset) is delivery
-
-    def _deliveries_in(self, listed: list[Acknowledgement]) -> list[Delivery]:
-        return [delivery for _, _, _, delivery in listed if delivery is not None and self._has(delivery)]
+    def _still_needed(self, acknowledgements: list[Acknowledgement]) -> list[Acknowledgement]:
+        """The acknowledgements, without those of deliveries that are no longer open."""
+        return [
+            acknowledgement
+            for acknowledgement in acknowledgements
+            if acknowledgement.delivery is None or self._is_open(acknowledgement.delivery)
+        ]
 
     # -- requests and responses -------------------------------------------------------------------
 
     def take(self) -> Acknowledgements:
-        """Remove the acknowledgements for the next request. Repetitions go first, to keep the order."""
+        """Remove the acknowledgements for the next request."""
         taken: Acknowledgements = {}
-        for place in self.unsent:
-            if place in self._repeats:
-                listed = self._repeats[place].pop()
-                if not self._repeats[place]:
-                    del self._repeats[place]
-            else:
-                listed = [delivery for _, delivery in sorted(self._fresh.pop(place).items())]
-            if listed := [
-                acknowledgement
-                for acknowledgement in listed
-                if acknowledgement.delivery is None or self._has(acknowledgement.delivery)
-            ]:
-                taken[place] = listed
-            if place not in self._fresh and place not in self._repeats:
-                self._renewing.discard(place)
+        for place in self._unsent.due_partitions:
+            needed = self._still_needed(self._unsent.pop(place))
+            if needed:
+                taken[place] = needed
         return taken
 
-    def confirm(self, listed: list[Acknowledgement], sent_at: float = 0.0, epoch: int = -1) -> bool:
+    def confirm(self, sent: list[Acknowledgement], sent_at: float = 0.0, epoch: int = -1) -> bool:
         """Record one partition's applied acknowledgements. Returns whether a doubt has ended."""
-        held_until = self._held_until(sent_at, sent_at)
+        held_until = self._held_until(asked_at=sent_at, locked_at=sent_at)
         now = self._clock()
         ends_doubt = False
-        for _, _, kind, delivery in listed:
-            if delivery is None or not self._has(delivery):
+        for acknowledgement in sent:
+            delivery = acknowledgement.delivery
+            if delivery is None or not self._is_open(delivery):
                 continue
-            if kind == RENEW:
-                ends_doubt |= delivery.held_until <= now
+            if acknowledgement.kind == RENEW:
+                if delivery.held_until <= now:
+                    ends_doubt = True
                 delivery.held_until = held_until
                 delivery.late_from = held_until
                 delivery.lock_epoch = max(delivery.lock_epoch, epoch)
@@ -258,26 +258,27 @@ class Locks:
 
     def reached(self, place: PartitionId) -> None:
         """Record that the partition's leader decides on its locks again."""
-        self._doubts.pop(place, None)
+        self._in_doubt_until.pop(place, None)
 
-    def repeat(self, place: PartitionId, listed: list[Acknowledgement]) -> None:
+    def repeat(self, place: PartitionId, sent: list[Acknowledgement]) -> None:
         """Queue acknowledgements again. Newer acknowledgements join them, so that no renewal starves."""
         if place in self._open:
-            for acknowledgement in listed:
-                is_open = acknowledgement.delivery is None or self._has(acknowledgement.delivery)
-                if is_open and acknowledgement.first not in self._fresh.get(place, ()):
-                    self._queue(place, acknowledgement)
+            for acknowledgement in self._still_needed(sent):
+                self._unsent.put_back(place, acknowledgement)
 
-    def refuse(self, place: PartitionId, listed: list[Acknowledgement]) -> list[Delivery]:
+    def refuse(self, place: PartitionId, sent: list[Acknowledgement]) -> list[Delivery]:
         """Record that some of these acknowledgements name no lock. Returns the delivery that is to blame."""
-        if len(listed) == 1 or place not in self._open:
-            return self._lose(self._deliveries_in(listed))
-        for delivery in self._deliveries_in(listed):
+        suspects = [
+            acknowledgement.delivery
+            for acknowledgement in sent
+            if acknowledgement.delivery is not None and self._is_open(acknowledgement.delivery)
+        ]
+        if len(sent) == 1 or place not in self._open:
+            self._mark_lost(suspects)
+            return suspects
+        for delivery in suspects:
             delivery.held_until = -math.inf
-        middle = len(listed) // 2  # the later half goes first, because newer locks are more likely alive
-        self._repeats.setdefault(place, []).extend((listed[:middle], listed[middle:]))
-        if any(acknowledgement.kind == RENEW for acknowledgement in listed):
-            self._renewing.add(place)
+        self._unsent.add_halves(place, sent)
         return []
 
     # -- doubts and losses ------------------------------------------------------------------------
@@ -287,10 +288,11 @@ class Locks:
         if not self.can_claim:
             return self.lose(places)
         for place in places:
-            end = self._doubts.get(place, now + self.duration)
-            if deliveries := self._remove(place):
-                self._put_in_doubt(place, deliveries, end)
-                self._pauses[place] = now + _CLAIM_PAUSE
+            until = self._end_of_doubt(place, now)
+            deliveries = self._remove_partition(place)
+            if deliveries:
+                self._put_in_doubt(place, deliveries, until)
+                self._unsent.pause(place, until=now + _CLAIM_PAUSE)
         return []
 
     def disconnect(self, now: float) -> list[Delivery]:
@@ -303,70 +305,64 @@ class Locks:
         """Pass a partition's deliveries to the session of its new leader. Returns the moved and the lost."""
         if not self.can_claim or to.grace == 0:
             return [], self.lose([place])
-        known = to._open.get(place, {})
-        lost = self._lose([delivery for delivery in self._open[place].values() if delivery.offset in known])
-        end = self._doubts.get(place, now + self.duration)
-        moved = self._remove(place)
+        delivered_again = to._open.get(place, {})
+        lost = [delivery for delivery in self._open[place].values() if delivery.offset in delivered_again]
+        self._mark_lost(lost)
+        until = self._end_of_doubt(place, now)
+        moved = self._remove_partition(place)
         to.duration = min(to.duration, self.duration)
         if moved:
-            to._put_in_doubt(place, moved, end)
+            to._put_in_doubt(place, moved, until)
         return moved, lost
 
-    def _put_in_doubt(self, place: PartitionId, deliveries: list[Delivery], end: float) -> None:
-        known = self._open.setdefault(place, {})
+    def _end_of_doubt(self, place: PartitionId, now: float) -> float:
+        """A doubt lasts for one lock time. Further failures and moves do not extend it."""
+        return self._in_doubt_until.get(place, now + self.duration)
+
+    def _put_in_doubt(self, place: PartitionId, deliveries: list[Delivery], until: float) -> None:
+        """Take deliveries whose locks have yet to be claimed, and queue the claims."""
+        by_offset = self._open.setdefault(place, {})
         now = self._clock()
         for delivery in deliveries:
-            known[delivery.offset] = delivery
+            by_offset[delivery.offset] = delivery
             delivery.held_until = -math.inf
             if delivery.outcome is None:
                 self._renewed_at[delivery] = now
-            self._queue_for(delivery)
-        self._doubts[place] = end
-        self._used[place] = None
+            self._acknowledge(delivery)
+        self._in_doubt_until[place] = until
+        self._recent_partitions[place] = None
 
     def give_up(self, now: float) -> list[Delivery]:
         """Lose the locks that have been in doubt for a lock time, and return their deliveries."""
+        overdue = [place for place, until in self._in_doubt_until.items() if until <= now]
         lost: list[Delivery] = []
-        for place in [place for place, end in self._doubts.items() if end <= now]:
-            del self._doubts[place]
-            lost += self._lose(
-                [delivery for delivery in self._open[place].values() if delivery.held_until <= now]
-            )
+        for place in overdue:
+            del self._in_doubt_until[place]
+            lost += [delivery for delivery in self._open[place].values() if delivery.held_until <= now]
+        self._mark_lost(lost)
         return lost
 
     def lose(self, places: Iterable[PartitionId] | None = None) -> list[Delivery]:
         """Give up all locks, or those of some partitions, and return their deliveries."""
-        given_up = list(self._open if places is None else places)
-        lost = [delivery for place in given_up for delivery in self._remove(place)]
+        lost: list[Delivery] = []
+        for place in list(self._open if places is None else places):
+            lost += self._remove_partition(place)
         for delivery in lost:
             delivery.is_lost = True
         return lost
 
-    def _remove(self, place: PartitionId) -> list[Delivery]:
+    def _remove_partition(self, place: PartitionId) -> list[Delivery]:
         """Forget a partition, and return its deliveries."""
         deliveries = list(self._open.pop(place, {}).values())
         for delivery in deliveries:
             self._renewed_at.pop(delivery, None)
-        for known in (self._fresh, self._repeats, self._pauses, self._doubts):
-            known.pop(place, None)
-        self._renewing.discard(place)
+        self._in_doubt_until.pop(place, None)
+        self._unsent.forget(place)
         return deliveries
 
-    def _lose(self, deliveries: list[Delivery]) -> list[Delivery]:
+    def _mark_lost(self, deliveries: list[Delivery]) -> None:
+        """Close open deliveries whose locks are gone."""
         for delivery in deliveries:
             delivery.is_lost = True
             self._renewed_at.pop(delivery, None)
             del self._open[delivery.partition_id][delivery.offset]
-        return deliveries
-
-
-def merged(listed: list[Acknowledgement]) -> Iterator[tuple[int, int, list[int]]]:
-    """First offset, last offset and type of each run of adjacent acknowledgements that have one type."""
-    first, last, kind, _ = listed[0]
-    for acknowledgement in listed[1:]:
-        if acknowledgement.first != last + 1 or acknowledgement.kind != kind:
-            yield first, last, [kind]
-            first = acknowledgement.first
-            kind = acknowledgement.kind
-        last = acknowledgement.last
-    yield first, last, [kind]

@@ -9,9 +9,9 @@ from uuid import UUID
 from kafkawire.protocol.share_groups.share_acknowledge import ShareAcknowledgeRequest
 from kafkawire.protocol.share_groups.share_fetch import ShareFetchRequest
 from kafkawire.task_errors import bounded_error
+from kraft.client.sharing.acknowledgements import RENEW, Acknowledgement, Acknowledgements, merged
 from kraft.client.sharing.capacity import Ask
 from kraft.client.sharing.deliveries import Outcome, PartitionId
-from kraft.client.sharing.locks import RENEW, Acknowledgement, Acknowledgements, merged
 
 _OPENING = 0
 _CLOSING = -1

@@ -27,10 +27,11 @@ from kraft.client.connections import CONNECTION_FAILURES, Connection, Disconnect
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.events import GROUPS
 from kraft.client.retries import Backoff, may_read_again
+from kraft.client.sharing.acknowledgements import Acknowledgements
 from kraft.client.sharing.capacity import Ask, Source
 from kraft.client.sharing.deliveries import Acquired, Delivery, PartitionId, is_quickly_read, read_acquired
 from kraft.client.sharing.handover import Handover
-from kraft.client.sharing.locks import Acknowledgements, Locks
+from kraft.client.sharing.locks import Locks
 from kraft.client.sharing.membership import OWN_FEATURE
 from kraft.client.sharing.requests import SessionRequests
 

@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 
 import kraft
 from kafkawire.records import build_batch
+from kraft.client.sharing.acknowledgements import GAP, RENEW, merged
 from kraft.client.sharing.capacity import SHORT_WAIT, Ask, Source, allot
 from kraft.client.sharing.deliveries import Acquired, Delivery, Outcome, PartitionId, read_acquired
-from kraft.client.sharing.locks import GAP, RENEW, Locks, merged
+from kraft.client.sharing.locks import Locks
 from kraft.client.sharing.requests import SessionRequests
 
 PLACE = PartitionId(UUID(int=1), 0)
