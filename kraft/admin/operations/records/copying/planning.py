@@ -1,8 +1,14 @@
-"""Previews a copy: the topics to create, the offsets that are left to copy, and the groups."""
+"""Previews a copy: the topics to create, the offsets that are left to copy, and the groups.
+
+A copy may take several runs. The receiving cluster's journal stores the *position* of each partition: the
+next offset to read at the source. A later run resumes there, after it has checked that neither side has lost
+records. On the *way back* from a promoted mirror, both topics are equal up to the offsets of the promotion,
+so the copy begins at those.
+"""
 
 import asyncio
 from collections.abc import Iterator, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -123,9 +129,16 @@ async def copyable_topics(source: Target, receiver: Target, pattern: str) -> lis
     topics = [
         topic for topic in await fetch_topics(source) if not topic.internal and topic.name != JOURNAL_TOPIC
     ]
-    renamed = {name for topic in topics if (name := destination_name(pattern, topic.name)) != topic.name}
-    copies = {(topic.name, topic.topic_id) for topic in await fetch_topics(receiver) if topic.name in renamed}
-    return [topic.name for topic in topics if (topic.name, topic.topic_id) not in copies]
+    new_names = set()
+    for topic in topics:
+        name = destination_name(pattern, topic.name)
+        if name != topic.name:
+            new_names.add(name)
+    # In a copy within one cluster, the destinations are topics of the source too. The ids reveal that.
+    destinations = {
+        (topic.name, topic.topic_id) for topic in await fetch_topics(receiver) if topic.name in new_names
+    }
+    return [topic.name for topic in topics if (topic.name, topic.topic_id) not in destinations]
 
 
 async def plan_copy(
@@ -184,6 +197,18 @@ def ranges_after(ranges: Mapping[int, range], positions: Mapping[int, int]) -> d
     }
 
 
+class _Continuation(NamedTuple):
+    """What the destination and the journal mean for the next run."""
+
+    ranges: Mapping[int, range]
+    """The offsets that the copy covers, including those that earlier runs have read."""
+    notes: list[str]
+    positions: Mapping[int, int] | None = None
+    """The next offset to read in each partition. None before the first run."""
+    written_at_ms: int | None = None
+    """The time of the copy's last journal entry."""
+
+
 class CopyPlanner(msgspec.Struct, frozen=True):
     """Plans single topics, by the entries that `journal` has read."""
 
@@ -200,71 +225,98 @@ class CopyPlanner(msgspec.Struct, frozen=True):
                 "a copy can only read whole ranges, from oldest to newest",
                 "Use a replay for the last records.",
             )
-        topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
-        require_online(topic.name, offline)
-        create = None
-        positions = None
-        written_at_ms = None
+        scan = await TopicScan.prepare(self.source, query)
+        resolved = scan.resolved
+        topic = resolved.topic
+        require_online(topic.name, resolved.offline)
         if checked_name(name) in _RESERVED_NAMES or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
-        back = await self.promotions.way_back(topic.name, name, existing)
+        way_back = await self.promotions.way_back(topic.name, name, existing)
         leads_back = self.promotions.leads_back(topic.name, name)
+
         if existing is None:
-            create, notes = await self._new_topic(topic, name)
+            create, creation_notes = await self._new_topic(topic, name)
+            continuation = _Continuation(resolved.ranges, creation_notes)
         else:
-            key = copy_id(topic, existing, query, back.offsets)
-            positions = self.journal.positions.get(key)
-            written_at_ms = self.journal.written_at_ms.get(key)
-            if positions is not None and query.start.may_move:
-                ranges = await self._widened(topic, ranges, positions)
-            ranges = ranges_after(ranges, back.offsets)
-            held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
-            notes = await self._check_existing(topic, held, back, resumes=positions is not None)
-            notes += self._check_copied(key, ranges, held)
-            gaps = list(self._gaps(key, ranges, back.offsets))
-            if gaps and leads_back and query.start == BEGINNING and not self._began_late(key, ranges):
-                gaps = await notes_on_deleted(self.source, topic.name)
-            notes += gaps
-            await self._require_untruncated(key, topic.name, name)
-        if back.doubt and positions is None:
-            notes.append(f"all records are copied: {back.doubt}")
-        left = ranges_after(ranges, positions or {})
+            create = None
+            continuation = await self._continue(query, resolved, existing, way_back, leads_back=leads_back)
+        resumes = continuation.positions is not None
+        left = ranges_after(continuation.ranges, continuation.positions or {})
+
+        notes = list(continuation.notes)
+        if way_back.doubt and not resumes:
+            notes.append(f"all records are copied: {way_back.doubt}")
         if any(left.values()):
-            notes += await self._notes_on_tombstones(query, written_at_ms)
+            notes += await self._notes_on_tombstones(query, continuation.written_at_ms)
         return TopicCopy(
             query=replace(query, cursor=format_cursor(left)),
             topic_id=topic_id_of(topic),
             destination=name,
             partitions=len(topic.partitions),
-            offsets=sum(map(len, left.values())),
+            offsets=sum(len(span) for span in left.values()),
             create=create,
-            resumes=positions is not None,
-            notes=(*unread, *(f"{name}: {note}" for note in notes)),
-            starts={partition: min(span.start, ends[partition]) for partition, span in left.items()},
-            promoted=back.offsets,
+            resumes=resumes,
+            notes=(*resolved.notes, *(f"{name}: {note}" for note in notes)),
+            starts={partition: min(span.start, resolved.ends[partition]) for partition, span in left.items()},
+            promoted=way_back.offsets,
             leads_back=leads_back,
         )
+
+    async def _continue(
+        self,
+        query: RecordQuery,
+        source: TopicRanges,
+        existing: CachedTopic,
+        way_back: WayBack,
+        *,
+        leads_back: bool,
+    ) -> _Continuation:
+        """Examine a destination that exists. Raises OperationError if the copy must not write to it."""
+        topic = source.topic
+        key = copy_id(topic, existing, query, way_back.offsets)
+        positions = self.journal.positions.get(key)
+        written_at_ms = self.journal.written_at_ms.get(key)
+        ranges = source.ranges
+        if positions is not None and query.start.may_move:
+            ranges = await self._widened(topic, ranges, positions)
+        ranges = ranges_after(ranges, way_back.offsets)
+
+        destination = await resolve_ranges(self.receiver, RecordQuery(existing.name, uncommitted=True))
+        notes = await self._check_existing(topic, destination, way_back, resumes=positions is not None)
+        notes += self._check_copied(key, ranges, destination)
+
+        gap_notes = list(self._notes_on_gaps(key, ranges, way_back.offsets))
+        if gap_notes and leads_back and query.start == BEGINNING and not self._began_late(key, ranges):
+            # The user has left nothing out, so the source has deleted the records of the gaps.
+            gap_notes = await notes_on_deleted(self.source, topic.name)
+        notes += gap_notes
+        await self._require_untruncated(key, topic.name, existing.name)
+        return _Continuation(ranges, notes, positions, written_at_ms)
 
     async def _widened(
         self, topic: CachedTopic, ranges: Mapping[int, range], positions: Mapping[int, int]
     ) -> dict[int, range]:
         """Extend the ranges back to the positions, because a start like "2h ago" moves on between runs."""
-        firsts = await offsets_at(self.source, topic, ranges, EARLIEST)
-        return {
-            partition: range(max(firsts[partition], min(span.start, positions.get(partition, 0))), span.stop)
-            for partition, span in ranges.items()
-        }
+        log_starts = await offsets_at(self.source, topic, ranges, EARLIEST)
+        widened = {}
+        for partition, span in ranges.items():
+            start = min(span.start, positions.get(partition, 0))
+            widened[partition] = range(max(log_starts[partition], start), span.stop)
+        return widened
 
-    def _check_copied(self, key: str, ranges: Mapping[int, range], held: TopicRanges) -> Iterator[str]:
+    def _check_copied(self, key: str, ranges: Mapping[int, range], destination: TopicRanges) -> Iterator[str]:
         """Name the destination's emptied partitions. Raise OperationError if a partition has lost its end."""
-        for partition, run in self.journal.last_runs.get(key, {}).items():
-            kept = held.ranges[partition]
-            end = run.destination + run.length
-            if kept.stop < end:
-                reason = f"the destination {held.topic.name}-{partition} has lost copied records"
+        for partition, last_run in self.journal.last_runs.get(key, {}).items():
+            kept = destination.ranges[partition]
+            copied_end = last_run.destination + last_run.length
+            if kept.stop < copied_end:
+                reason = f"the destination {destination.topic.name}-{partition} has lost copied records"
                 advice = "Copy to a new topic with --as, or delete the destination."
                 raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
-            if kept.start >= end and run.source + run.length - 1 in ranges.get(partition, ()):
+            last_copied = last_run.source + last_run.length - 1
+            is_deleted_at_destination = kept.start >= copied_end
+            is_still_at_source = last_copied in ranges.get(partition, ())
+            if is_deleted_at_destination and is_still_at_source:
                 yield (
                     f"the deleted records of partition {partition} are not copied again; "
                     "a new topic gets them"
@@ -274,7 +326,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         """Name the causes for which the copy of a compacted topic may keep deleted keys."""
         keys = ["cleanup.policy", "delete.retention.ms"]
         configs = await Admin(self.source.cluster).effective_configs(query.topic, keys)
-        policy, retention = (configs.get(key, "") for key in keys)
+        policy = configs.get("cleanup.policy", "")
+        retention = configs.get("delete.retention.ms", "")
         if "compact" not in policy:
             return []
         causes = []
@@ -303,14 +356,21 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         starts = self.journal.starts.get(key, {})
         return any(span.start < starts.get(partition, 0) for partition, span in ranges.items())
 
-    def _gaps(self, key: str, ranges: Mapping[int, range], promoted: Mapping[int, int]) -> Iterator[str]:
+    def _notes_on_gaps(
+        self, key: str, ranges: Mapping[int, range], promoted: Mapping[int, int]
+    ) -> Iterator[str]:
         """Name the offsets that neither the earlier runs nor this run copy."""
-        starts = self.journal.starts.get(key, {})
+        first_starts = self.journal.starts.get(key, {})
         positions = self.journal.positions.get(key, promoted)
         for partition, span in ranges.items():
-            if gap := range(span.start, starts.get(partition, 0)):
+            before_first_run = range(span.start, first_starts.get(partition, 0))
+            position = positions.get(partition, 0) if positions else span.start
+            before_this_run = range(position, span.start)
+            if before_first_run:
+                gap = before_first_run
                 cause = "the first run began after them"
-            elif gap := range(positions.get(partition, 0 if positions else span.start), span.start):
+            elif before_this_run:
+                gap = before_this_run
                 cause = "they are deleted, or before the start"
             else:
                 continue
@@ -331,40 +391,41 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         return NewTopicCopy(replicas, configs, has_default_factor=replicas == default), notes
 
     async def _check_existing(
-        self, topic: CachedTopic, held: TopicRanges, back: WayBack, *, resumes: bool
+        self, topic: CachedTopic, destination: TopicRanges, way_back: WayBack, *, resumes: bool
     ) -> list[str]:
-        existing = held.topic
+        """Name the differences of the two topics. Raise OperationError if the destination is unsuitable."""
+        existing = destination.topic
         name = existing.name
-        partitions = len(topic.partitions)
-        if (name, existing.topic_id, self.receiver.cluster.cluster_id) == (
-            topic.name,
-            topic.topic_id,
-            self.source.cluster.cluster_id,
-        ):
+        is_same_cluster = self.receiver.cluster.cluster_id == self.source.cluster.cluster_id
+        if is_same_cluster and name == topic.name and existing.topic_id == topic.topic_id:
             raise invalid(
                 f"{name} would be copied onto itself",
                 "Name another cluster by --to, or another topic by --as.",
             )
-        may_grow = self.options.follow and (resumes or back.offsets or not any(held.ranges.values()))
+
+        partitions = len(topic.partitions)
+        has_records = any(destination.ranges.values())
+        may_grow = self.options.follow and (resumes or way_back.offsets or not has_records)
         if len(existing.partitions) < partitions and not may_grow:
             reason = f"the destination {name} has fewer partitions than the source"
             advice = (
                 f"Run `kraft topics alter {name} --partitions {partitions}` there, or use `kraft replay`."
             )
             raise OperationError(FailureKind.CONFLICT, reason, advice)
-        require_online(name, held.offline)
+        require_online(name, destination.offline)
+
         notes = []
-        if back.offsets and not resumes:
-            notes += check_old_topic(held, back.offsets, append=self.options.append)
-        elif any(held.ranges.values()) and not resumes and not self.options.append:
+        if way_back.offsets and not resumes:
+            notes += check_old_topic(destination, way_back.offsets, append=self.options.append)
+        elif has_records and not resumes and not self.options.append:
             reason = f"the destination {name} has records that a copy of this topic and filter did not write"
-            reason += f"; {back.doubt}" if back.doubt else ""
+            if way_back.doubt:
+                reason += f"; {way_back.doubt}"
             raise OperationError(FailureKind.CONFLICT, reason, "Pass --append to add to them.")
         if len(existing.partitions) < partitions:
             notes.append(f"the destination grows to the source's {partitions} partitions")
         if len(existing.partitions) > partitions:
             notes.append("with its additional partitions, new records of a key may go to another partition")
-        return notes + notes_on_existing(
-            await Admin(self.source.cluster).effective_configs(topic.name, INHERITED_KEYS),
-            await Admin(self.receiver.cluster).effective_configs(name, INHERITED_KEYS),
-        )
+        source_configs = await Admin(self.source.cluster).effective_configs(topic.name, INHERITED_KEYS)
+        destination_configs = await Admin(self.receiver.cluster).effective_configs(name, INHERITED_KEYS)
+        return notes + notes_on_existing(source_configs, destination_configs)
