@@ -34,12 +34,12 @@ from tests.bucket.admin.scenes import turn_on
 from tests.joining.nodes import Machine
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
-from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.sdk.servers.apache_cluster import KAFKAS_DURABILITY, STEADY_SETTINGS
 from tests.waiting import PATIENCE, until
 
 _SETTINGS = (
     BROKER_SETTINGS
-    | STEADY_SETTINGS
+    | {key: value for key, value in STEADY_SETTINGS.items() if key not in KAFKAS_DURABILITY}
     | {"offsets.topic.replication.factor": "2", "transaction.state.log.replication.factor": "2"}
     | {"http.api.enable": "true"}
 )

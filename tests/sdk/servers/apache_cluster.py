@@ -19,7 +19,11 @@ from tests.sdk.servers.apache import (
 BROKER_IDS = (1, 2, 3)
 """The first broker is also the only controller."""
 
+KAFKAS_DURABILITY = {"default.replication.factor": "1", "min.insync.replicas": "1"}
+"""Apache Kafka's defaults, so that a test finds the same topics on both kinds of cluster."""
+
 STEADY_SETTINGS = {
+    **KAFKAS_DURABILITY,
     "auto.leader.rebalance.enable": "false",
     "broker.session.timeout.ms": "60000",
     "group.consumer.session.timeout.ms": "600000",
