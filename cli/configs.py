@@ -115,7 +115,7 @@ def _check_stores(config: NodeConfig) -> None:
     from kraft.server.security.kerberos.start import prepare_kerberos
 
     prepare_kerberos(config)
-    if not any(each.uses_tls for each in config.network.protocols.values()):
+    if not any(protocol.uses_tls for protocol in config.network.protocols.values()):
         return
     from kraft.server.security.tls.node_tls import NodeTls
     from kraft.server.security.tls.settings import TlsError
@@ -161,7 +161,11 @@ def _derived(config: NodeConfig) -> dict[str, str]:
         "advertised.node.listener": str(network.advertised_node_listener),
         "log.dirs": ",".join(config.log_dirs),
         "metadata.log.dir": config.metadata_dir,
-        **{each.key.synonyms[0].name: str(each.value) for each in topic_defaults if each.key.synonyms[1:]},
+        **{
+            default.key.synonyms[0].name: str(default.value)
+            for default in topic_defaults
+            if default.key.synonyms[1:]
+        },
     }
 
 

@@ -91,7 +91,7 @@ def after_takeover(start: Start) -> Start:
     """
     directories = named_directories(start.given, start.machine.environment)
     is_done = any(map(is_taken_over, directories))
-    if not is_done or any(os.path.exists(f"{each}/{OWN_FOLDER}/{KAFKA_FILES}") for each in directories):
+    if not is_done or any(os.path.exists(f"{log_dir}/{OWN_FOLDER}/{KAFKA_FILES}") for log_dir in directories):
         config = None if is_done else config_before_takeover(start)
         import_node()
         from kraft.server.takeover.model import TakeoverError

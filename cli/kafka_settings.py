@@ -34,7 +34,7 @@ def with_kafkas_settings(start: Start) -> Start:
     """
     if mistakes := list(_old_addresses(start)):
         raise ConfigError(*mistakes)
-    given = {key: each for key, each in start.given.items() if not key.startswith("zookeeper.")}
+    given = {key: setting for key, setting in start.given.items() if not key.startswith("zookeeper.")}
     given, warnings = with_current_limits(_with_time_limits(given))
     for key, warning in _HARMLESS.items():
         if start.text(key):

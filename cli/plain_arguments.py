@@ -43,7 +43,7 @@ def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
     if any(flag in given and not _is_number(given[flag]) for flag in _NUMBERS):
         return None
     log_format = given.get("--log-format", LogFormat.HUMAN.value)
-    if log_format not in {each.value for each in LogFormat}:
+    if log_format not in {choice.value for choice in LogFormat}:
         return None
     config = Path(given["--config"]) if "--config" in given else None
     flags = {key: (flag, given.get(flag)) for flag, key in KEYS.items()}

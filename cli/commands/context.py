@@ -71,12 +71,12 @@ async def list_(session: Invocation) -> None:
     shown = [_shown(stored, name) for name in stored.names]
     rows = (
         (
-            Styled(each.name + ("*" if each.current else ""), f"bold {each.colour or ''}"),
-            each.protected,
-            each.settings.get("security.protocol"),
-            each.address,
+            Styled(context.name + ("*" if context.current else ""), f"bold {context.colour or ''}"),
+            context.protected,
+            context.settings.get("security.protocol"),
+            context.address,
         )
-        for each in shown
+        for context in shown
     )
     table = Table(
         ("context", "protected", "security", "address"),
@@ -207,13 +207,15 @@ async def delete(
     """Forget a context, with its credentials and its protection. The cluster stays as it is."""
     before = load_contexts()
     names = session.previewed(matching("context", [name], before.names))
-    shown = [_shown(before, each) for each in names]
+    shown = [_shown(before, context_name) for context_name in names]
     with _editing(session, f"delete context {', '.join(names)}", Impact.DESTROYS) as stored:
-        stored.contexts = [each for each in stored.contexts if each.name not in names]
+        stored.contexts = [context for context in stored.contexts if context.name not in names]
         if stored.current in names:
             stored.current = None
     verb = "would delete" if session.is_preview else "deleted"
-    session.show({"contexts": shown}, lambda: [f"{verb} context {each}" for each in names], names)
+    session.show(
+        {"contexts": shown}, lambda: [f"{verb} context {context_name}" for context_name in names], names
+    )
 
 
 @noun.local(
@@ -244,17 +246,17 @@ async def import_(
     overrides = ConnectionOptions(bootstrap_server).given_settings()
     files = [import_file(path, name, overrides) for path in ([file] if file else usual_files())]
     imported = ContextFile()
-    names = [context.name for each in files for context in each.contexts]
+    names = [context.name for imported_file in files for context in imported_file.contexts]
     impact = Impact.DESTROYS if overwrite and set(names) & set(load_contexts().names) else Impact.ADDS
     with _editing(session, f"import context {', '.join(names)}", impact) as stored:
-        for context in (context for each in files for context in each.contexts):
+        for context in (context for imported_file in files for context in imported_file.contexts):
             _refuse_taken(imported, context.name, "Give each profile its own name.")
             if not overwrite:
                 _refuse_taken(stored, context.name, "Pass --name or --overwrite.")
             before = stored.named(context.name) if context.name in stored.names else context
             imported.put(_successor(before, context, colour, protected))
             stored.put(imported.named(context.name))
-    session.warn(*(warning for each in files for warning in each.warnings))
+    session.warn(*(warning for imported_file in files for warning in imported_file.warnings))
     await _report(session, "imported", imported.contexts)
 
 
@@ -305,7 +307,9 @@ async def _report(
         return
     for context in contexts:
         session.done(f"{verb} context {context.name}")
-    for context in (each for each in contexts if each.protected and (renew_id or each.cluster_id is None)):
+    for context in (
+        context for context in contexts if context.protected and (renew_id or context.cluster_id is None)
+    ):
         try:
             async with Target(context.client_settings) as target:
                 remember_cluster_id(context, target)
@@ -317,7 +321,7 @@ async def _report(
             )
             session.warn(f"{state}: {error.reason}")
     stored = load_contexts()
-    names = [each.name for each in contexts]
+    names = [context.name for context in contexts]
     session.show({"contexts": [_shown(stored, name) for name in names]}, session.finished.values, names)
 
 

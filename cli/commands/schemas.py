@@ -79,9 +79,9 @@ async def list_subjects(
         found = await subjects.list_subjects(session.target, pattern, deleted=deleted)
     else:
         found = await subjects.list_holders(session.target, schema_id, pattern)
-    rows = [(each.name, each.format, each.version, each.id) for each in found.subjects]
+    rows = [(subject.name, subject.format, subject.version, subject.id) for subject in found.subjects]
     table = Table(("subject", "format", "version", "id"), rows, Remark("no subjects"))
-    session.show(found, lambda: [table], (each.name for each in found.subjects))
+    session.show(found, lambda: [table], (subject.name for subject in found.subjects))
 
 
 @noun.command(
@@ -186,8 +186,8 @@ async def register(
         raise invalid(f"{file!r} is not a file", "Name a schema file, such as order.avsc.")
     await connect_registry(session)
     found = [
-        await changes.find_reference(session.target, subject, each)
-        for each in map(changes.parse_reference, references or ())
+        await changes.find_reference(session.target, subject, reference)
+        for reference in map(changes.parse_reference, references or ())
     ]
     schema = await changes.schema_in_file(
         session.target, Path(source.schema_file), source.format, found, import_roots or ()
@@ -199,7 +199,7 @@ async def register(
         line = f"{subject} has this schema already, as version {result.version} with id {result.id}"
     elif session.proceeds(f"register {source.schema_file} in {subject}"):
         result = await changes.apply_registration(session.target, plan, schema)
-        session.warn(*(each for each in result.notes if each not in plan.notes))
+        session.warn(*(note for note in result.notes if note not in plan.notes))
         session.done(line := f"registered version {result.version} of {subject} with id {result.id}")
     else:
         line = f"would register {source.schema_file} as the next version of {subject}"
@@ -385,10 +385,10 @@ def _description(found: SubjectDetail) -> Iterator[Block]:
         }
     )
     if found.references:
-        rows = [(each.name, each.subject, each.version) for each in found.references]
+        rows = [(reference.name, reference.subject, reference.version) for reference in found.references]
         yield from ("", Table(("reference", "subject", "version"), rows))
     if found.referenced_by:
-        users = [(each.subject, each.version) for each in found.referenced_by]
+        users = [(referrer.subject, referrer.version) for referrer in found.referenced_by]
         yield from ("", Table(("referenced by", "version"), users))
     yield from ("", *_lines(found))
 

@@ -62,7 +62,7 @@ def _lowered(value: object, depth: int) -> object:
     """Keys in lower case, down to a depth. kafkactl reads keys in any case."""
     if not isinstance(value, dict) or not depth:
         return value
-    return {str(key).lower(): _lowered(each, depth - 1) for key, each in value.items()}
+    return {str(key).lower(): _lowered(item, depth - 1) for key, item in value.items()}
 
 
 def _is_on(switch: str | None) -> bool:

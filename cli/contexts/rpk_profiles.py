@@ -82,7 +82,7 @@ def read_rpk_profiles(text: str) -> list[tuple[str, dict[str, str]]]:
         file = msgspec.convert(read_yaml(text, advice) or {}, _File)
     except msgspec.ValidationError as error:
         raise invalid(str(error), advice) from None
-    profiles = file.profiles or [each for each in (file.rpk, file) if each and each.kafka_api]
+    profiles = file.profiles or [section for section in (file.rpk, file) if section and section.kafka_api]
     if not profiles:
         raise invalid("the file has no profile", advice)
     return [(profile.name, _settings(profile)) for profile in profiles]

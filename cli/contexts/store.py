@@ -52,7 +52,7 @@ class ContextFile(msgspec.Struct, forbid_unknown_fields=True):
     @property
     def names(self) -> list[str]:
         """The names of the contexts."""
-        return [each.name for each in self.contexts]
+        return [context.name for context in self.contexts]
 
     def named(self, name: str) -> ClusterContext:
         """Find a context; raises OperationError with the nearest name."""
@@ -62,8 +62,8 @@ class ContextFile(msgspec.Struct, forbid_unknown_fields=True):
 
     def put(self, context: ClusterContext) -> None:
         """Add a context, or replace the context of the same name."""
-        others = (each for each in self.contexts if each.name != context.name)
-        self.contexts = sorted([*others, context], key=lambda each: each.name)
+        others = (other for other in self.contexts if other.name != context.name)
+        self.contexts = sorted([*others, context], key=lambda other: other.name)
 
 
 def config_home() -> Path:

@@ -25,25 +25,31 @@ def with_own_settings(plan: ClusterPlan, assignments: Assignments, options: DevO
         raise ConfigError("--set listeners: brokers cannot share ports. Name one, as in --set 1:listeners=…")
     first_id = _id_in(assignments.shared)
     brokers: list[NodePlan] = []
-    for node in (each for each in plan.nodes if each.serves):
+    for node in (node for node in plan.nodes if node.serves):
         own = assignments.own.get(str(node.node_id), {})
         node_id = _id_in(own)
         if node_id is None:
             node_id = node.node_id if first_id is None else first_id + node.node_id - 1
-        if any(each.node_id == node_id for each in brokers):
+        if any(planned.node_id == node_id for planned in brokers):
             raise ConfigError(f"--set node.id: two brokers would have the id {node_id}. Change one id.")
-        broker = replace(node, node_id=node_id, settings={it: own[it] for it in own.keys() - BROKER_KEYS})
+        broker = replace(node, node_id=node_id, settings={key: own[key] for key in own.keys() - BROKER_KEYS})
         if "listeners" in (given := assignments.of(str(node.node_id))):
             broker, protocol = _with_listeners(broker, given, options)
             plan = plan if brokers else replace(plan, client_protocol=protocol.name)
         brokers.append(broker)
-    free_ids = (it for it in count(FIRST_CONTROLLER_ID) if all(it != each.node_id for each in brokers))
-    controllers = [replace(each, node_id=next(free_ids)) for each in plan.nodes if not each.serves]
+    free_ids = (
+        free_id
+        for free_id in count(FIRST_CONTROLLER_ID)
+        if all(free_id != planned.node_id for planned in brokers)
+    )
+    controllers = [replace(node, node_id=next(free_ids)) for node in plan.nodes if not node.serves]
     return replace(plan, nodes=(*controllers, *brokers))
 
 
 def _id_in(given: Mapping[str, str]) -> int | None:
-    return next((_parsed(given, it, parse_node_id) for it in ("node.id", "broker.id") if it in given), None)
+    return next(
+        (_parsed(given, key, parse_node_id) for key in ("node.id", "broker.id") if key in given), None
+    )
 
 
 def _with_listeners(
@@ -57,11 +63,13 @@ def _with_listeners(
         ListenerAddress(name, Address(host or "localhost", port))
         for name, (host, port) in _parsed(given, "listeners", parse_listeners)
     ]
-    if not listeners or not all(each.address.port for each in listeners):
+    if not listeners or not all(listener.address.port for listener in listeners):
         raise ConfigError("--set listeners: dev needs fixed ports. Write it like PLAINTEXT://:9092.")
     named = _parsed(given, "listener.security.protocol.map", parse_protocols)
     protocols = {name: protocol_of(name, named) or SecurityProtocol.PLAINTEXT for name, _ in listeners}
-    name, address = min(listeners, key=lambda each: protocols[each.name] is not SecurityProtocol.PLAINTEXT)
+    name, address = min(
+        listeners, key=lambda listener: protocols[listener.name] is not SecurityProtocol.PLAINTEXT
+    )
     if options.files and protocols[name] is not SecurityProtocol.PLAINTEXT:
         raise ConfigError("--apply: needs a PLAINTEXT listener. Add one to --set listeners.")
     settings = {**broker.settings, "listeners": ",".join(f"{name}://{at}" for name, at in listeners)}

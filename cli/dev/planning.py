@@ -58,7 +58,7 @@ def prepare_cluster(
     }
     for flag in filter(of_compose.__getitem__, of_compose):
         raise ConfigError(f"{flag}: belongs to a Compose file. Add --compose FILE.")
-    numbers = [str(each) for each in range(1, min(options.brokers, MAX_NODES) + 1)]
+    numbers = [str(number) for number in range(1, min(options.brokers, MAX_NODES) + 1)]
     assignments = read_assignments(options.assignments, numbers, PER_NODE_KEYS - BROKER_KEYS)
     given = {key: text for key, text in assignments.shared.items() if key not in BROKER_KEYS}
     plan = plan_cluster(options.controllers, options.brokers, directory.absolute(), options.port or None)
@@ -133,7 +133,7 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
             f"{plan.directory}: has data of {', '.join(sorted(voters))}, "
             "and the set of controllers is fixed at the start. Use the earlier counts, or another --data-dir."
         )
-    cluster_id = next(filter(None, (kept_cluster_id(plan.directory / it) for it in sorted(voters))), None)
+    cluster_id = next(filter(None, (kept_cluster_id(plan.directory / name) for name in sorted(voters))), None)
     return {} if cluster_id is None else {"cluster.id": cluster_id}
 
 
@@ -181,7 +181,9 @@ def _check_ports(plan: ClusterPlan) -> None:
 
 def _with_console_port(plan: ClusterPlan, port: int) -> ClusterPlan:
     """Move the first node's HTTP port to `port` if that is free, so that a bookmark outlasts a restart."""
-    planned = {each for it in plan.nodes for each in (it.node_port, it.registry_port, it.rest_port)}
+    planned = {
+        node_port for node in plan.nodes for node_port in (node.node_port, node.registry_port, node.rest_port)
+    }
     if port < _FIRST_USER_PORT or port in planned:
         return plan
     try:

@@ -69,7 +69,7 @@ class PreparedCluster(msgspec.Struct, frozen=True):
         from kraft.admin.operations.topics.batches import create_topics, new_topic
         from kraft.admin.operations.topics.lookup import wait_for_topic
 
-        wanted = {each.name: new_topic(*each) for each in reversed(self.topics)}  # the first command wins
+        wanted = {topic.name: new_topic(*topic) for topic in reversed(self.topics)}  # the first command wins
         refused = await create_topics(session.target, list(wanted.values()), validate_only=False)
         for name, error in refused.items():
             warn(f"topic {name} is not created: {error}")

@@ -27,7 +27,7 @@ def refuse_program(program: str) -> int | None:
     # For both faults below, the system would say "No such file or directory" of a script that exists.
     words = _shebang_of(path)
     if words and words[-1].endswith("\r"):
-        if not any(each.startswith("-") for each in words):
+        if not any(word.startswith("-") for word in words):
             return complain(f"{failure}: {_CRLF}", CANNOT_RUN, advice=_CONVERT)
         warn(f"{program}: {_CRLF}. {_CONVERT}")  # `perl -w` and `env -S` accept that, and shells do not
     elif words and not os.path.exists(words[0]):
@@ -44,4 +44,4 @@ def _shebang_of(path: str) -> list[str]:
     except OSError:  # a binary may be executable and unreadable
         return []
     words = re.findall(rb"[^ \t\n\0]+", line[2:]) if line.startswith(b"#!") else []
-    return [each.decode(errors="surrogateescape") for each in words]
+    return [word.decode(errors="surrogateescape") for word in words]

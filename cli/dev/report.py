@@ -38,14 +38,14 @@ def address_lines(clusters: Sequence[LocalCluster], *, kept: bool, has_command: 
     yield f"logs in {plan.directory}/*.log"
     if {**cluster.settings, **plan.nodes[0].settings}.get("console.enable", "").strip().lower() != "false":
         yield f"console: {cluster.scheme}://{HOST}:{plan.nodes[0].node_port}/"
-    for each in clusters:
-        whose = f" of {each.plan.nodes[0].name}" if others else ""
-        if registry := each.registry_url():
+    for other in clusters:
+        whose = f" of {other.plan.nodes[0].name}" if others else ""
+        if registry := other.registry_url():
             yield f"schema registry{whose}: {registry}"
-        if http_api := each.http_api_url():
+        if http_api := other.http_api_url():
             yield f"HTTP API{whose}: {http_api}"
-    for each in others:
-        yield f"separate cluster of {each.plan.nodes[0].name}: {each.plan.bootstrap}"
+    for other in others:
+        yield f"separate cluster of {other.plan.nodes[0].name}: {other.plan.bootstrap}"
     if cluster.security is not None and not has_command:
         yield from _client_lines(cluster.security.clients, cluster.security.authority)
     if plan.container_bootstrap:

@@ -60,10 +60,12 @@ class DeclaredResources:
 def misfits(wanted: Inventory, options: DevOptions) -> Iterator[OperationError]:
     """The resources that need other options, each with the option that it needs."""
     topics = wanted.of_kind(Kind.TOPIC)
-    for topic in sorted(topics, key=lambda each: -int(each.values.get(REPLICATION_FACTOR, 1))):
+    for topic in sorted(topics, key=lambda topic: -int(topic.values.get(REPLICATION_FACTOR, 1))):
         if (factor := int(topic.values.get(REPLICATION_FACTOR, 1))) > options.brokers:
             yield topic.place.mistake(f"{topic.label} has {factor} replicas", f"Add --brokers {factor}.")
-    if not options.secure and not any("authorizer.class.name" in each for each in options.assignments):
+    if not options.secure and not any(
+        "authorizer.class.name" in assignment for assignment in options.assignments
+    ):
         for acl in wanted.of_kind(Kind.ACL):
             yield acl.place.mistake("this cluster would not enforce ACLs", "Add --secure.")
     if options.secure:

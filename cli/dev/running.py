@@ -91,7 +91,7 @@ class _Supervisor:
         say: Say,
     ) -> None:
         self._prepared = prepared
-        self._clusters = [each.cluster for each in prepared]
+        self._clusters = [prepared_cluster.cluster for prepared_cluster in prepared]
         self._cluster = self._clusters[0]
         self._words = options.command
         self._is_kept = options.data_dir is not None
@@ -125,13 +125,13 @@ class _Supervisor:
         note = f"still starting; the logs are {cluster.plan.directory}/*.log   (Ctrl-C stops)"
         timer = asyncio.get_running_loop().call_later(SLOW_START_SECONDS, self._say, note)
         try:
-            await concurrently([each.start(timeout=None) for each in self._clusters])
+            await concurrently([local_cluster.start(timeout=None) for local_cluster in self._clusters])
         finally:
             timer.cancel()
         for line in node_lines(self._clusters, time.monotonic() - before):
             self._say(line)
-        for each in self._prepared:
-            await each.set_up(self._say)
+        for prepared in self._prepared:
+            await prepared.set_up(self._say)
         if self._resources is not None:
             self._say(await self._resources.apply(self._prepared[0]))
         if cluster.plan.container_host is not None and cluster.security is None and not self._has_file:
@@ -162,10 +162,10 @@ class _Supervisor:
         return status
 
     async def _stop_nodes(self) -> None:
-        await concurrently([each.stop() for each in self._clusters])
+        await concurrently([cluster.stop() for cluster in self._clusters])
 
     async def _report_ends(self) -> None:
-        processes = (process for each in self._clusters for process in each.processes.values())
+        processes = (process for cluster in self._clusters for process in cluster.processes.values())
         await asyncio.gather(*map(self._report_end, processes))
 
     async def _report_end(self, process: ManagedProcess) -> None:

@@ -47,7 +47,7 @@ def _group_ids(ctx: typer.Context, group_type: str | None) -> list[str]:
     async def names(target: Target) -> list[str]:
         asked = await ask_all(target, ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse)
         groups = (group for response in asked.responses.values() for group in response.groups)
-        return [each.group_id for each in groups if group_type in (None, each.group_type.lower())]
+        return [group.group_id for group in groups if group_type in (None, group.group_type.lower())]
 
     return live_names(ctx, names)
 

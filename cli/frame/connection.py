@@ -57,7 +57,7 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
         settings = of_connections(parse_client_file(read_properties_text(file), file)) if file else {}
         if self.context is not None:  # a file for TLS and SASL must not override the context's address
             settings.pop(ADDRESS, None)
-        if not all("=" in each[1:] for each in self.client_settings or ()):  # the text may be a secret
+        if not all("=" in setting[1:] for setting in self.client_settings or ()):  # the text may be a secret
             raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")
         settings |= canonical(assignments(self.client_settings, "-X"))
         if self.bootstrap_server is not None:

@@ -56,21 +56,26 @@ class HelpPage(_CommandOrGroup):
     @property
     def paragraphs(self) -> list[str]:
         """The description, with each paragraph on one line."""
-        return [" ".join(each.split()) for each in (self.help or "").split("\n\n")]
+        return [" ".join(paragraph.split()) for paragraph in (self.help or "").split("\n\n")]
 
     def usage(self) -> str:
         """The words that follow the command's name."""
         return " ".join(
-            [*(_term(each) for each in self.params if isinstance(each, TyperArgument)), "[OPTIONS]"]
+            [
+                *(_term(parameter) for parameter in self.params if isinstance(parameter, TyperArgument)),
+                "[OPTIONS]",
+            ]
         )
 
     def sections(self) -> HelpSections:
         """The arguments and options."""
         sections: HelpSections = {}
-        for each in self.params:
-            if isinstance(each, TyperArgument | TyperOption) and not each.hidden:
-                title = each.rich_help_panel or ("Options" if isinstance(each, TyperOption) else "Arguments")
-                sections.setdefault(title, {})[_term(each)] = _explanation(each)
+        for parameter in self.params:
+            if isinstance(parameter, TyperArgument | TyperOption) and not parameter.hidden:
+                title = parameter.rich_help_panel or (
+                    "Options" if isinstance(parameter, TyperOption) else "Arguments"
+                )
+                sections.setdefault(title, {})[_term(parameter)] = _explanation(parameter)
         return sections
 
     def show_help(self, ctx: AnyContext) -> None:
@@ -104,7 +109,7 @@ class HelpedCommand(HelpPage, TyperCommand):
         except typer.TyperException as error:
             if has_stray_secret(ctx):
                 ctx.fail(f"{HIDDEN_REASON}. {HIDDEN_ADVICE}")
-            flags = [flag for each in self.params for flag in each.opts]
+            flags = [flag for parameter in self.params for flag in parameter.opts]
             unknown_flag = _unknown_flag(error, flags)
             if unknown_flag and (advice := advice_on(unknown_flag, flags)):
                 ctx.fail(f"{error.message}. {advice}")

@@ -212,7 +212,7 @@ class Invocation:
             return
         actions = list(self.intents)
         if not self._has_shown:
-            self.show({"actions": actions}, lambda: [f"would {each}" for each in actions])
+            self.show({"actions": actions}, lambda: [f"would {action}" for action in actions])
         summary = actions[0] if len(actions) == 1 else f"make these {len(actions):,} changes"
         self.note(self._mode.preview_note(shortened(summary, _LONGEST_ACTION)))
 

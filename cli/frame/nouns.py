@@ -123,13 +123,15 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
                 parse_duration_ms(text)
             if declaration.connect:
                 await session.connect()
-            status = await _run(session, body, {each.name: values[each.name] for each in own}, hints)
+            status = await _run(
+                session, body, {parameter.name: values[parameter.name] for parameter in own}, hints
+            )
             session.end_preview()
             return status
 
         words = {
-            name: ", ".join(map(str, each)) if isinstance(each, list) else each
-            for name, each in values.items()
+            name: ", ".join(map(str, value)) if isinstance(value, list) else value
+            for name, value in values.items()
         }
         task = declaration.task.format_map(words)
         raise typer.Exit(
@@ -152,7 +154,7 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
 def _given_durations(values: Mapping[str, object]) -> list[str]:
     """The texts of the current command's flags that take a DURATION."""
     parameters = running_context().command.params
-    given = (values.get(each.name or "") for each in parameters if each.metavar == "DURATION")
+    given = (values.get(parameter.name or "") for parameter in parameters if parameter.metavar == "DURATION")
     return [text for text in given if isinstance(text, str)]
 
 
@@ -163,7 +165,7 @@ async def _run(
     repeated: tuple[str, list[str]] | None = None
     for parameter, given in arguments.items():
         marks = getattr(hints[parameter], "__metadata__", ())
-        for kind in (each for each in marks if given and isinstance(each, NameKind)):
+        for kind in (mark for mark in marks if given and isinstance(mark, NameKind)):
             if not isinstance(given, str):
                 arguments[parameter] = await kind.expand(session, given)
             elif (names := await kind.expand(session, [given])) != [given]:

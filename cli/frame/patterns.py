@@ -35,7 +35,7 @@ class NameKind(NamedTuple):
 
 async def _topics(session: Invocation) -> set[str]:
     session.warn(*await hidden_topics(session.target))
-    return {each.name for each in await fetch_topics(session.target) if not is_internal(each)}
+    return {topic.name for topic in await fetch_topics(session.target) if not is_internal(topic)}
 
 
 async def _groups(session: Invocation) -> set[str]:
@@ -43,7 +43,7 @@ async def _groups(session: Invocation) -> set[str]:
 
     found = await list_groups(session.target, lag=False)
     session.warn(*await hidden_groups(session.target), *found.gaps)
-    return {each.group_id for each in found.groups}
+    return {group.group_id for group in found.groups}
 
 
 TOPICS: Final = NameKind("topic", _topics)
@@ -81,8 +81,8 @@ def _ask_once(session: Invocation, intents: Mapping[str, Impact]) -> None:
     impact = max(intents.values())
     (action, *others) = intents
     if others and session.asks(impact):
-        for each in intents:
-            session.note(f"  {each}")
+        for intent in intents:
+            session.note(f"  {intent}")
     session.proceeds(f"make these {len(intents):,} changes" if others else action, impact)
 
 
@@ -121,7 +121,7 @@ class _Part(Invocation):
             self.results.append(value)
             return
         blocks = list(view())
-        if any(isinstance(each, Table) for each in blocks):
+        if any(isinstance(block, Table) for block in blocks):
             blocks = [*([Heading(self._name)] if isinstance(blocks[0], Table) else []), *blocks, ""]
         super().show(value, lambda: blocks, names)
 
@@ -130,7 +130,7 @@ class _Part(Invocation):
             super().note(text)
 
     def warn(self, *reasons: str) -> None:
-        super().warn(*(each for each in reasons if each not in self._warned))
+        super().warn(*(reason for reason in reasons if reason not in self._warned))
         self._warned.update(reasons)
 
     def previewed[Plan](self, fresh: Plan, *, key: str = "") -> Plan:

@@ -73,7 +73,7 @@ class RootGroup(HelpedGroup):
 
     def _refuse_stray_secret(self, ctx: AnyContext, flags: list[str], rest: list[str]) -> None:
         """Keep a secret from becoming a command's name, which errors would quote."""
-        known = {*self.commands, *(flag for each in self.get_params(ctx) for flag in each.opts)}
+        known = {*self.commands, *(flag for parameter in self.get_params(ctx) for flag in parameter.opts)}
         if flags[-2:-1] == ["-X"] and rest[0] not in known:
             ctx.fail(f"The word after -X KEY=VALUE is not a command. {SPACING_ADVICE}")
 
@@ -89,7 +89,7 @@ class RootGroup(HelpedGroup):
 
     def shell_complete(self, ctx: AnyContext, incomplete: str) -> list[Any]:
         """Called by Typer."""
-        named = (each for section in self.verb_sections().values() for each in section.items())
+        named = (verb for section in self.verb_sections().values() for verb in section.items())
         flags = TyperCommand(self.name, params=self.params).shell_complete(ctx, incomplete)
         return [*_completions(ctx, list(named), incomplete), *flags]
 

@@ -27,7 +27,11 @@ def note_suspects(ctx: Context, words: Sequence[str]) -> None:
 
 def has_stray_secret(ctx: Context) -> bool:
     """Whether any stored word is not a flag of the command."""
-    flags = {flag for each in ctx.command.get_params(ctx) for flag in (*each.opts, *each.secondary_opts)}
+    flags = {
+        flag
+        for parameter in ctx.command.get_params(ctx)
+        for flag in (*parameter.opts, *parameter.secondary_opts)
+    }
     return any(
         not word.startswith("-") or word.partition("=")[0] not in flags
         for word in ctx.meta.get(_SUSPECTS, ())

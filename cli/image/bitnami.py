@@ -71,7 +71,7 @@ def node_passwords(variables: Mapping[str, str]) -> dict[Role, Secret]:
 def voter_defaults(variables: Mapping[str, str]) -> dict[str, Setting]:
     """The first controllers of a dynamic quorum, `id@host:port:directory`, as static voters."""
     name = "KAFKA_INITIAL_CONTROLLERS"
-    voters = [each.rpartition(":")[0] for each in parse_items(variables.get(name, ""))]
+    voters = [item.rpartition(":")[0] for item in parse_items(variables.get(name, ""))]
     return {"controller.quorum.voters": default(",".join(voters), name)} if voters else {}
 
 
@@ -79,14 +79,14 @@ def sasl_listeners(given: Settings) -> list[str]:
     """The client listeners that ask for a login."""
     protocols = listener_protocols(given)
     of_controllers = controller_listeners(given)
-    return [name for name, each in protocols.items() if each.uses_sasl and name not in of_controllers]
+    return [name for name, protocol in protocols.items() if protocol.uses_sasl and name not in of_controllers]
 
 
 def without_generated_jaas(given: Settings, files: Mapping[str, Path]) -> dict[str, Setting]:
     """The settings without a mention of the JAAS file that Bitnami's start script writes from the users."""
     generated = {f"/{folder}/kafka_jaas.conf" for folder in CONFIG_FOLDERS}
     is_generated = text_of(given, JAAS_FILE) in generated and "kafka_jaas.conf" not in files
-    return {key: each for key, each in given.items() if key != JAAS_FILE or not is_generated}
+    return {key: setting for key, setting in given.items() if key != JAAS_FILE or not is_generated}
 
 
 def sasl_defaults(given: Settings, users: Mapping[str, str], files: Mapping[str, Path]) -> dict[str, Setting]:
@@ -114,7 +114,10 @@ def sasl_defaults(given: Settings, users: Mapping[str, str], files: Mapping[str,
 def scram_mechanisms(settings: Settings) -> list[str]:
     """The SCRAM mechanisms that any listener offers."""
     offered = {
-        each for key in settings if key.endswith(_MECHANISMS) for each in parse_items(text_of(settings, key))
+        mechanism
+        for key in settings
+        if key.endswith(_MECHANISMS)
+        for mechanism in parse_items(text_of(settings, key))
     }
     return sorted(offered & {"SCRAM-SHA-256", "SCRAM-SHA-512"})
 
@@ -123,7 +126,7 @@ def tls_defaults(
     given: Settings, variables: Mapping[str, str], files: Mapping[str, Path], read: ReadFile
 ) -> dict[str, Setting]:
     """The stores in `certs/`. As in Bitnami's image, clients need a certificate unless a variable differs."""
-    listeners = [name for name, each in listener_protocols(given).items() if each.uses_tls]
+    listeners = [name for name, protocol in listener_protocols(given).items() if protocol.uses_tls]
     if not listeners:
         return {}
     keys = {"ssl.client.auth": variables.get("KAFKA_TLS_CLIENT_AUTH", "required")}

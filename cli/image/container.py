@@ -101,7 +101,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         given |= _unless_given(bitnami.sasl_defaults(given, users, files), given)
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
-        given = {key: each for key, each in given.items() if each.origin != "CLUSTER_ID"}
+        given = {key: setting for key, setting in given.items() if setting.origin != "CLUSTER_ID"}
     given, warnings = with_current_limits(given)
     given = java.logging_defaults(environment) | given
     warnings += java.tuning_warnings(environment)
@@ -135,8 +135,8 @@ def _start_of(sources: Sources, defaults: Settings, environment: Mapping[str, st
     if variables_ask_for_security(start.given):
         return start
     directories = {key: start.given[key] for key in ("log.dirs", "log.dir") if key in start.given}
-    obeyed = {each.origin for each in directories.values()}
-    given = {key: each for key, each in layered(sources, for_member=True).items() if key not in obeyed}
+    obeyed = {setting.origin for setting in directories.values()}
+    given = {key: setting for key, setting in layered(sources, for_member=True).items() if key not in obeyed}
     as_member = start_of({**defaults, **given, **directories}, StartFlags(), ProcessConfig(), environment)
     return as_member if _is_member(as_member) else start
 
@@ -146,7 +146,7 @@ def _is_member(start: Start) -> bool:
 
 
 def _unless_given(defaults: Settings, given: Settings) -> dict[str, Setting]:
-    return {key: each for key, each in defaults.items() if key not in given}
+    return {key: setting for key, setting in defaults.items() if key not in given}
 
 
 def _sources(request: StartRequest, environment: Mapping[str, str], root: Path) -> Sources:
@@ -160,11 +160,11 @@ def _sources(request: StartRequest, environment: Mapping[str, str], root: Path) 
         elif is_unedited(named):
             is_whole = not has_variables
         else:
-            is_whole = named.exists() or named not in {root / each for each in _GENERATED}
+            is_whole = named.exists() or named not in {root / path for path in _GENERATED}
         if is_whole:
             return Sources(variables, {}, read_file(str(named)), request.overrides, replaces_variables=True)
     mounted = _mounted_file(root)
-    replaces = mounted in {root / each for each in _INSTEAD_OF_VARIABLES}
+    replaces = mounted in {root / path for path in _INSTEAD_OF_VARIABLES}
     below: Settings = {}
     if mounted:
         below = edited_settings(mounted) if has_variables and not replaces else read_file(str(mounted))
@@ -173,8 +173,8 @@ def _sources(request: StartRequest, environment: Mapping[str, str], root: Path) 
 
 def _mounted_file(root: Path) -> Path | None:
     """The `server.properties` in any place where one of Kafka's images looks. Raises ConfigError."""
-    places = (root / each for each in (*_INSTEAD_OF_VARIABLES, *_BELOW_VARIABLES))
-    files = [each for each in places if os.path.lexists(each) and not is_unedited(each)]
+    places = (root / path for path in (*_INSTEAD_OF_VARIABLES, *_BELOW_VARIABLES))
+    files = [place for place in places if os.path.lexists(place) and not is_unedited(place)]
     for other in files[1:]:
         if _read(other) != _read(files[0]):
             raise ConfigError(
@@ -192,7 +192,9 @@ def _refuse_start_scripts(root: Path) -> None:
 
 
 def _bitnami_files(root: Path) -> dict[str, Path]:
-    folders = [root / each / inner for each in reversed(bitnami.CONFIG_FOLDERS) for inner in ("", "certs")]
+    folders = [
+        root / folder / inner for folder in reversed(bitnami.CONFIG_FOLDERS) for inner in ("", "certs")
+    ]
     return {path.name: path for folder in folders for path in folder.glob("*")}
 
 

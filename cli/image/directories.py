@@ -56,10 +56,10 @@ def with_image_directory(given: Mapping[str, Setting], environment: Mapping[str,
     log_dirs, metadata_dir = directories_in(chosen, environment)
     used = _places((*log_dirs, metadata_dir), root)
     declared = environment.get(START_EMPTY, "")
-    is_declared_new = bool(declared) and os.path.realpath(declared) in {each.path for each in used}
-    if not is_declared_new and all(each.is_empty for each in used):
+    is_declared_new = bool(declared) and os.path.realpath(declared) in {place.path for place in used}
+    if not is_declared_new and all(place.is_empty for place in used):
         # Several brokers may share a volume, if each has a setting that names its own folder there.
-        has_own_folder = chosen == given and all(each.is_on_volume for each in used)
+        has_own_folder = chosen == given and all(place.is_on_volume for place in used)
         found = _nodes_in_volumes(root, 0 if has_own_folder else _SEARCH_DEPTH)
         refuse_empty_start(used, (*known, *found), _setting_name(chosen))
     return chosen
@@ -72,7 +72,7 @@ def _nodes_in_volumes(root: Path, depth: int) -> list[Place]:
         if os.path.isdir(point) and not is_of_engine(point, root) and not is_read_only(point):
             for level in range(depth + 1):
                 folders = glob.iglob(os.path.join(glob.escape(str(point)), *"*" * level, ""))
-                found += [each for each in islice(folders, _MOST_FOLDERS) if _has_data(Path(each))]
+                found += [folder for folder in islice(folders, _MOST_FOLDERS) if _has_data(Path(folder))]
     return _places(found, root)
 
 
@@ -160,20 +160,20 @@ def check_writable(directory: str) -> None:
 
 def _known_places(root: Path) -> list[Place]:
     """The directory of this image, and then those of other images."""
-    usual = _places((root / each for each in (HOME, *_OF_OTHER_IMAGES)), root)
+    usual = _places((root / path for path in (HOME, *_OF_OTHER_IMAGES)), root)
     only_if_used = _places((root / _OF_CHART, *root.glob(_BY_HOST_NAME)), root)
-    return [*usual, *(each for each in only_if_used if not each.is_empty)]
+    return [*usual, *(place for place in only_if_used if not place.is_empty)]
 
 
 def _places(directories: Iterable[str | Path], root: Path) -> list[Place]:
     volumes = parse_volumes(mount_table(), root)
-    return [_place(Path(each), volumes, root) for each in directories]
+    return [_place(Path(directory), volumes, root) for directory in directories]
 
 
 def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place:
     path = Path(os.path.realpath(directory))
     existing = _nearest_existing(path)
-    point = next((each for each in (path, *path.parents) if each in volumes), path)
+    point = next((folder for folder in (path, *path.parents) if folder in volumes), path)
     is_below_mount = point != path
     is_for_other_files = is_below_mount and is_read_only(existing)
     return Place(
@@ -188,7 +188,7 @@ def _place(directory: Path, volumes: Mapping[Path, Volume], root: Path) -> Place
 
 
 def _has_data(directory: Path) -> bool:
-    return any(os.path.exists(directory / each) for each in NODE_FILES)
+    return any(os.path.exists(directory / name) for name in NODE_FILES)
 
 
 def _is_readable(directory: Path) -> bool:
@@ -201,7 +201,7 @@ def _is_readable(directory: Path) -> bool:
 
 
 def _nearest_existing(path: Path) -> Path:
-    return next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
+    return next(folder for folder in (path, *path.absolute().parents) if os.path.exists(folder))
 
 
 def _is_writable(path: Path) -> bool:

@@ -67,7 +67,7 @@ async def create_topics(topics: list[FirstTopic], listener: Address) -> None:
 
     # The advertised address may be a port of the host, which the container cannot reach.
     async with ClusterClient(str(listener), dial=lambda make, *_: dial_tcp(make, *listener)) as cluster:
-        await asyncio.gather(*(_create(Admin(cluster), each) for each in topics))
+        await asyncio.gather(*(_create(Admin(cluster), topic) for topic in topics))
 
 
 async def _create(admin: Admin, topic: FirstTopic) -> None:

@@ -15,7 +15,7 @@ _FILE: Final = "initial-controllers"
 
 def from_flag(text: str, origin: str = "--initial-controllers") -> dict[str, Setting]:
     """The voters for entries of the form `id@host:port:directory`."""
-    voters = ",".join(each.rpartition(":")[0] for each in parse_items(text))
+    voters = ",".join(voter.rpartition(":")[0] for voter in parse_items(text))
     return {"controller.quorum.voters": default(voters, origin)}
 
 

@@ -29,13 +29,17 @@ def ignored_variables(environment: Mapping[str, str], network: NetworkConfig) ->
     given = sorted(name for name, text in environment.items() if text.strip().lower() not in {"", "false"})
     warnings = []
     for pattern, reason in _REASONS.items():
-        if names := [each for each in given if re.fullmatch(pattern, each)]:
+        if names := [name for name in given if re.fullmatch(pattern, name)]:
             warnings.append(f"{', '.join(names)}: ignored, since {reason}.")
     for name, listeners in (
         ("KAFKA_PORT", network.listeners),
         ("KAFKA_ADVERTISED_PORT", network.advertised_listeners),
     ):
         port = environment.get(name, "")  # Kubernetes sets KAFKA_PORT to the URL of a service
-        if listeners and port.isdecimal() and port not in {str(each.address.port) for each in listeners}:
+        if (
+            listeners
+            and port.isdecimal()
+            and port not in {str(listener.address.port) for listener in listeners}
+        ):
             warnings.append(f"{name}: ignored. Put the port into {name.removesuffix('PORT')}LISTENERS.")
     return warnings

@@ -16,7 +16,7 @@ _MONITORING_OPTION: Final = re.compile(r"-javaagent:|-Dcom\.sun\.management\.jmx
 _TUNING_VARIABLE: Final = re.compile(r"KAFKA_(TOOLS_)?LOG4J_\w+")
 _OBEYED_OPTION: Final = re.compile(rf"-D({JAAS_FILE}|{KRB5_FILE})=\S+")
 _ROOT_LEVEL: Final = "KAFKA_LOG4J_ROOT_LOGLEVEL"
-_LEVELS: Final = {each: each for each in LOGGING_LEVELS} | {"ALL": "TRACE", "OFF": "FATAL"}
+_LEVELS: Final = {level: level for level in LOGGING_LEVELS} | {"ALL": "TRACE", "OFF": "FATAL"}
 _REPORTER_KEYS: Final = ("metric.reporters", "kafka.metrics.reporters")
 
 
@@ -64,7 +64,7 @@ def _is_for_monitoring(name: str, text: str) -> bool:
 
 def without_reporters(given: Settings) -> dict[str, Setting]:
     """The settings without the reporters that `monitoring_options` names. `kraft-node run` refuses those."""
-    return {key: each for key, each in given.items() if key not in _reporters(given)}
+    return {key: setting for key, setting in given.items() if key not in _reporters(given)}
 
 
 def _reporters(given: Settings) -> list[str]:

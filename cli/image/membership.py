@@ -60,10 +60,10 @@ def zookeeper_of(given: Settings) -> str:
 def without_zookeeper(given: Settings) -> dict[str, Setting]:
     """The settings without the keys for ZooKeeper. A migration stays, and is refused with its reason."""
     return {
-        key: each
-        for key, each in given.items()
+        key: setting
+        for key, setting in given.items()
         if (not key.startswith("zookeeper.") or "migration" in key)
-        and (key, each.text.strip()) != ("broker.id", "-1")
+        and (key, setting.text.strip()) != ("broker.id", "-1")
     }
 
 
@@ -75,7 +75,7 @@ def quorum_defaults(given: Settings, is_own_host: Callable[[str], bool]) -> dict
             defaults["node.id"] = default("1")
         if not text_of(given, "controller.listener.names"):
             taken = {address.port for _, address in listeners_in(given, "listeners")}
-            port = next(each for each in count(DEFAULT_NODE_PORT) if each not in taken)
+            port = next(candidate for candidate in count(DEFAULT_NODE_PORT) if candidate not in taken)
             defaults["node.listener"] = default(f"127.0.0.1:{port}")
     elif not text_of(given, _VOTERS) and "controller" in text_of(given, "process.roles"):
         # Kafka's images format the only controller of a dynamic quorum with `--standalone`.

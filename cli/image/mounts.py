@@ -29,7 +29,7 @@ def mounts_in(table: str, root: Path) -> list[Mount]:
     """The mounts of a `mount_table` that lie below `root`."""
     mounts = []
     for line in table.splitlines():
-        source, point = (_unescaped(each) for each in line.split()[3:5])
+        source, point = (_unescaped(field) for field in line.split()[3:5])
         if root in Path(point).parents:
             mounts.append(Mount(source, Path(point), " - tmpfs " in line))
     return mounts

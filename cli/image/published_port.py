@@ -31,14 +31,14 @@ def with_published_port(config: NodeConfig) -> NodeConfig:
     published = published_port(listener, bound.port, _ROUTES.read_text() if _ROUTES.exists() else "")
     hosts = tuple(routed_addresses(default_only=False))
     if (first := network.advertised_listeners[0].address.host) in hosts:
-        published = replace(published, further_hosts=tuple(each for each in hosts if each != first))
+        published = replace(published, further_hosts=tuple(host for host in hosts if host != first))
     return replace(config, network=replace(network, published_port=published))
 
 
 def published_port(listener: str, port: int, routes: str) -> PublishedPort:
     """The second address, for the gateways in Linux's routing table. Any other network may be routed."""
     gateways = {_address(line.split()[2]) for line in routes.splitlines()[1:]}
-    forwarders = frozenset(each for each in (*gateways, _DOCKER_DESKTOP) if not each.is_unspecified)
+    forwarders = frozenset(address for address in (*gateways, _DOCKER_DESKTOP) if not address.is_unspecified)
     return PublishedPort(listener, Address("localhost", port), (_EVERYWHERE,), forwarders)
 
 

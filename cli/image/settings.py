@@ -80,10 +80,16 @@ def layered(sources: Sources, *, for_member: bool = False) -> dict[str, Setting]
     from_host_name = {} if for_member else _from_host_name(sources.environment)
     if sources.replaces_variables:
         from_host_name = {}
-        from_variables = {key: each for key, each in from_variables.items() if not _is_replaced(key, each)}
+        from_variables = {
+            key: setting for key, setting in from_variables.items() if not _is_replaced(key, setting)
+        }
     elif for_member or not is_written_for_kafka(files | from_variables | from_host_name):
         from_variables = from_environment(variables)
-    own = {key: each for key, each in from_variables.items() if each.source is SettingSource.KRAFT_VARIABLE}
+    own = {
+        key: setting
+        for key, setting in from_variables.items()
+        if setting.source is SettingSource.KRAFT_VARIABLE
+    }
     return {
         **from_host_name,
         **sources.below_variables,
@@ -99,7 +105,9 @@ def replaced_variables(sources: Sources) -> list[str]:
     if not sources.replaces_variables:
         return []
     settings = from_environment(_variables(sources), for_broker=True).items()
-    return sorted(each.origin for key, each in settings if _is_replaced(key, each) and find_broker_key(key))
+    return sorted(
+        setting.origin for key, setting in settings if _is_replaced(key, setting) and find_broker_key(key)
+    )
 
 
 def _variables(sources: Sources) -> dict[str, str]:
@@ -132,19 +140,19 @@ def _is_replaced(key: str, setting: Setting) -> bool:
 def variables_ask_for_security(settings: Settings) -> bool:
     """Whether a `KAFKA_…` variable sets a broker's key for TLS, logins or ACLs, or names such a protocol."""
     return any(
-        _SECURITY_KEY.search(key) or ("listener" in key and _SECURE_PROTOCOL.search(each.text))
-        for key, each in settings.items()
-        if each.source is SettingSource.KAFKA_VARIABLE and find_broker_key(key)
+        _SECURITY_KEY.search(key) or ("listener" in key and _SECURE_PROTOCOL.search(setting.text))
+        for key, setting in settings.items()
+        if setting.source is SettingSource.KAFKA_VARIABLE and find_broker_key(key)
     )
 
 
 def is_written_for_kafka(settings: Settings) -> bool:
     """Whether a file or a `KAFKA_…` variable sets a key of a broker. Other software uses CLUSTER_ID too."""
     return any(
-        each.source in {SettingSource.FILE, SettingSource.KAFKA_VARIABLE}
-        and each.origin != "CLUSTER_ID"
+        setting.source in {SettingSource.FILE, SettingSource.KAFKA_VARIABLE}
+        and setting.origin != "CLUSTER_ID"
         and find_broker_key(key)
-        for key, each in settings.items()
+        for key, setting in settings.items()
     )
 
 

@@ -100,13 +100,13 @@ def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:
 
     try:
         first = parse_initial_users(Path(config.metadata_dir, INITIAL_USERS).read_text("utf-8"))
-        changed = node.users.keys() ^ {each.name for each in first}
-        for each in first:
-            password = node.users.get(each.name)
-            if password and each != initial_user(
-                each.name, password, each.mechanism, each.iterations, each.salt
+        changed = node.users.keys() ^ {user.name for user in first}
+        for user in first:
+            password = node.users.get(user.name)
+            if password and user != initial_user(
+                user.name, password, user.mechanism, user.iterations, user.salt
             ):
-                changed.add(each.name)
+                changed.add(user.name)
     except OSError, ValueError:  # a broker has no such file, and a controller reports a damaged file
         return []
     if not first or not changed:

@@ -34,7 +34,7 @@ def start_environment(arguments: Sequence[str], environment: Mapping[str, str]) 
             )
         assigned[found[1]] = found[2]
     root = Path(environment.get(IMAGE_ROOT, "/"))
-    for script in (root / each for each in SOURCED_SCRIPTS):
+    for script in (root / script for script in SOURCED_SCRIPTS):
         if script.exists() and read_text(str(script), decode_ascii_format) != EMPTY_SCRIPT:
             environment = _sourced(script, {**environment, **assigned})
     return {**environment, **assigned}
@@ -45,5 +45,5 @@ def _sourced(script: Path, environment: Mapping[str, str]) -> dict[str, str]:
     done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=False)
     if done.returncode or not done.stdout:
         raise ConfigError(f"{script}: the script ended early. Correct it, or use variables.")
-    entries = (os.fsdecode(each).partition("=") for each in done.stdout.split(b"\0") if each)
+    entries = (os.fsdecode(variable).partition("=") for variable in done.stdout.split(b"\0") if variable)
     return {name: text for name, _, text in entries}

@@ -67,4 +67,6 @@ def edited_settings(file: Path) -> dict[str, Setting]:
     """The settings of a file, without the lines that it has from a stock file. Raises ConfigError."""
     text = read_text(str(file), decode_properties)
     stock_lines = {*_SERVER.splitlines(), *_STATIC_SERVER.splitlines()} if _HEADING in text else set()
-    return parse_properties("\n".join("" if it in stock_lines else it for it in text.split("\n")), str(file))
+    return parse_properties(
+        "\n".join("" if line in stock_lines else line for line in text.split("\n")), str(file)
+    )

@@ -39,8 +39,8 @@ def become_owner(command: Sequence[str], root: Path = Path("/")) -> None:
     """Run the launcher's command again as the owner of the mounted files. Returns if the user stays."""
     if posix.os.getuid() != DEFAULT_USER or not _may_switch(root / SWITCHES):
         return
-    points = [each.point for each in mounts_in(mount_table(), root)]
-    user = chosen_user(it for it in points if not is_of_engine(it, root))
+    points = [mount.point for mount in mounts_in(mount_table(), root)]
+    user = chosen_user(point for point in points if not is_of_engine(point, root))
     if user != DEFAULT_USER:
         switch = str(root / SWITCHES / str(user) / "setpriv")
         ids = [f"--reuid={user}", f"--regid={OTHER_USERS[user]}", "--keep-groups"]

@@ -87,7 +87,7 @@ def choose_default(home: Place, others: Sequence[Place]) -> Choice:
     """
     if home.has_data:
         return Choice(home.path, _check_abandoned(home, others))
-    used = [each for each in others if each.has_data]
+    used = [place for place in others if place.has_data]
     if len(used) > 1:
         raise ConfigError(
             f"{used[0].path} and {used[1].path} both hold the data of a node. "
@@ -95,7 +95,7 @@ def choose_default(home: Place, others: Sequence[Place]) -> Choice:
         )
     if used:
         return Choice(used[0].path, _check_abandoned(used[0], others))
-    writable = (each for each in (home, *others) if each.is_writable)
+    writable = (place for place in (home, *others) if place.is_writable)
     chosen = [*_on_volumes(others), *writable, home][0]
     _check_not_passed_over(chosen, (home, *others))
     return Choice(chosen.path)
@@ -109,17 +109,17 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
     """
     first = wanted[0]
     if home.has_data:
-        if home.path in {each.path for each in wanted}:
+        if home.path in {place.path for place in wanted}:
             return Choice(None)
         _check_abandoned(home, (*wanted, *others))
         remedy = "Remove the setting, or stop the node and move the files"
         return Choice(home.path, f"{first.path} is not used, since the data is in {home.path}. {remedy}")
-    if any(each.is_on_volume or not each.is_empty for each in wanted):
+    if any(place.is_on_volume or not place.is_empty for place in wanted):
         return Choice(None)
-    volumes = [each for each in _on_volumes(others) if not each.is_below_mount]
-    if any(each.expects_volume for each in wanted) and home.is_on_volume and home.is_writable:
+    volumes = [place for place in _on_volumes(others) if not place.is_below_mount]
+    if any(place.expects_volume for place in wanted) and home.is_on_volume and home.is_writable:
         volumes.append(home)
-    chosen = [*(each for each in volumes if each.has_data), *volumes, first][0]
+    chosen = [*(place for place in volumes if place.has_data), *volumes, first][0]
     if chosen.is_empty:
         _check_not_passed_over(chosen, (home, *volumes))
     if chosen is first:
@@ -130,8 +130,8 @@ def choose_beside_setting(wanted: Sequence[Place], home: Place, others: Sequence
 
 def _on_volumes(places: Sequence[Place]) -> list[Place]:
     """The places that are on a volume: disks before memory, and a mount of its own before one at a parent."""
-    on_volumes = (each for each in places if each.is_on_volume)
-    return sorted(on_volumes, key=lambda each: (each.volume is Volume.MEMORY, each.is_below_mount))
+    on_volumes = (place for place in places if place.is_on_volume)
+    return sorted(on_volumes, key=lambda place: (place.volume is Volume.MEMORY, place.is_below_mount))
 
 
 def _check_not_passed_over(chosen: Place, known: Sequence[Place]) -> None:
@@ -153,8 +153,8 @@ def refuse_empty_start(used: Sequence[Place], known: Sequence[Place], setting: s
 
     `setting` is the name of the flag, variable or key that has chosen the directories.
     """
-    former = next((each for each in known if not each.is_empty), None)
-    if former is None or not all(each.is_empty for each in used):
+    former = next((place for place in known if not place.is_empty), None)
+    if former is None or not all(place.is_empty for place in used):
         return
     new = used[0].path
     if former.has_data:
@@ -184,18 +184,18 @@ def storage_warnings(used: Sequence[Place], known: Sequence[Place]) -> Iterator[
 
     `known` are the usual data directories, of this image and of Kafka's images.
     """
-    paths = {each.path for each in used}
-    unused = [each for each in known if each.path not in paths]
-    spare = next((each for each in unused if each.seems_lasting), None)
+    paths = {place.path for place in used}
+    unused = [place for place in known if place.path not in paths]
+    spare = next((place for place in unused if place.seems_lasting), None)
     remedy = f"Use {spare.path}, which is on a volume." if spare else "Mount a volume there to keep them."
-    for each in used:
-        if each.volume is Volume.NONE:
-            yield f"{each.path} is not on a volume, so ALL RECORDS ARE LOST with the container. {remedy}"
-        elif each.volume is Volume.MEMORY:
-            yield f"{each.path} is on a tmpfs, so ALL RECORDS ARE LOST when the container stops. {remedy}"
-        elif each.volume is Volume.ANONYMOUS:
+    for place in used:
+        if place.volume is Volume.NONE:
+            yield f"{place.path} is not on a volume, so ALL RECORDS ARE LOST with the container. {remedy}"
+        elif place.volume is Volume.MEMORY:
+            yield f"{place.path} is on a tmpfs, so ALL RECORDS ARE LOST when the container stops. {remedy}"
+        elif place.volume is Volume.ANONYMOUS:
             yield (
-                f"{each.path} is on an anonymous volume, so ALL RECORDS ARE LOST at `docker compose down` "
+                f"{place.path} is on an anonymous volume, so ALL RECORDS ARE LOST at `docker compose down` "
                 f"or `docker rm`. {remedy}"
             )
 
@@ -206,8 +206,8 @@ def _check_abandoned(used: Place, known: Sequence[Place]) -> str | None:
     Raises ConfigError if the data seem to be in an anonymous volume, and the unused volume is mounted at a
     data directory itself, and so can have no other purpose.
     """
-    unused = (each for each in known if each.seems_lasting and each.path != used.path)
-    spare = min(unused, key=lambda each: each.is_below_mount, default=None)
+    unused = (place for place in known if place.seems_lasting and place.path != used.path)
+    spare = min(unused, key=lambda place: place.is_below_mount, default=None)
     if spare is None or (used.seems_lasting and spare.is_below_mount):
         return None
     is_anonymous = used.volume is Volume.ANONYMOUS

@@ -107,8 +107,8 @@ def _named(topics: list[str]) -> str:
 
 def _disk_facts(disk: Disk) -> Iterator[tuple[str, str]]:
     paths = ", ".join(map(str, disk.paths))
-    size = sum(it.size for it in disk.logs)
-    copied = sum(each.size for each in disk.copied)
+    size = sum(log.size for log in disk.logs)
+    copied = sum(log.size for log in disk.copied)
     logs = f"{counted(len(disk.logs) - len(disk.copied), 'log')} of {format_size(size - copied)}"
     yield "links", f"{logs} in {paths}, and needs up to {format_size(disk.needed)} more"
     if disk.copied:

@@ -24,7 +24,7 @@ def fitted(table: Table, room: int) -> tuple[Table, list[str]]:
     cells = [
         [Styled(*escaped(cell)) for cell in column] for column in zip(table.header, *table.rows, strict=True)
     ]
-    widths = {index: max(text_width(each.text) for each in column) for index, column in enumerate(cells)}
+    widths = {index: max(text_width(cell.text) for cell in column) for index, column in enumerate(cells)}
     if _total(widths) <= room or not table.rows:
         return table, []
     least = {index: _narrowest(cells[index], width) for index, width in widths.items()}
@@ -47,9 +47,9 @@ def _total(widths: dict[int, int]) -> int:
 
 
 def _narrowest(column: Sequence[Styled], width: int) -> int:
-    if width <= NARROWEST_FOLD or any(each.is_quantity for each in column):
+    if width <= NARROWEST_FOLD or any(cell.is_quantity for cell in column):
         return width
-    words = (word.rstrip(" ") for each in column for word in _WORD.findall(each.text))
+    words = (word.rstrip(" ") for cell in column for word in _WORD.findall(cell.text))
     return max(NARROWEST_FOLD, text_width(column[0].text), *map(text_width, words))
 
 
@@ -66,4 +66,4 @@ def _folded(cell: Styled, width: int) -> list[Styled]:
         if lines[-1] and text_width(lines[-1] + word.rstrip(" ")) > width:
             lines.append("")
         lines[-1] += word
-    return [cell._replace(text=each.rstrip(" ")) for each in lines]
+    return [cell._replace(text=line.rstrip(" ")) for line in lines]

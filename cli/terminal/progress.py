@@ -37,7 +37,7 @@ def progress_bar(terminal: Terminal, label: str, total: float | None, unit: str)
 
     def draw(done: float, total: float | None) -> None:
         known = [done] if total is None else [done, total]
-        amount = " of ".join(format_size(each) if unit == "bytes" else f"{each:,.0f}" for each in known)
+        amount = " of ".join(format_size(number) if unit == "bytes" else f"{number:,.0f}" for number in known)
         bars.update(
             task, completed=done, total=total, amount=amount if unit == "bytes" else f"{amount} {unit}"
         )

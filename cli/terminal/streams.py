@@ -62,12 +62,12 @@ class Terminal:
         """Like `show`, but a pipe gets no remarks. With `fit`, a screen gets tables of its width."""
         parts = [part for block in blocks for part in self._laid_out(block, fit=fit and self.fits_tables)]
         if self.is_screen:
-            self.show(each.text if isinstance(each, Remark) else each for each in parts)
+            self.show(part.text if isinstance(part, Remark) else part for part in parts)
             return
-        self.show(each for each in parts if not isinstance(each, Remark))
-        for each in parts:
-            if isinstance(each, Remark):
-                self.note(each.text)
+        self.show(part for part in parts if not isinstance(part, Remark))
+        for part in parts:
+            if isinstance(part, Remark):
+                self.note(part.text)
 
     def _laid_out(self, block: Block, *, fit: bool) -> list[Block]:
         if not isinstance(block, Table):
@@ -137,7 +137,9 @@ _CURRENT: Final[ContextVar[Terminal | None]] = ContextVar("terminal", default=No
 
 def current_terminal() -> Terminal:
     """The substituted terminal, or else the standard streams. A closed stream counts as empty."""
-    out, err, stdin = (each or io.TextIOWrapper(io.BytesIO()) for each in (sys.stdout, sys.stderr, sys.stdin))
+    out, err, stdin = (
+        stream or io.TextIOWrapper(io.BytesIO()) for stream in (sys.stdout, sys.stderr, sys.stdin)
+    )
     return _CURRENT.get() or Terminal(out, err, stdin)
 
 

@@ -31,9 +31,9 @@ class ScreenLines(Widget):
         """Replace the lines."""
         before = self.lines
         self.lines = lines
-        for y, each in enumerate(lines):
-            if before[y : y + 1] != [each]:
-                self.refresh(Region(0, y, each.cell_length, 1))
+        for y, strip in enumerate(lines):
+            if before[y : y + 1] != [strip]:
+                self.refresh(Region(0, y, strip.cell_length, 1))
 
     def render_line(self, y: int) -> Strip:
         """Called by Textual."""

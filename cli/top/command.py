@@ -83,7 +83,9 @@ async def _show(session: Invocation, words: Sequence[str]) -> int | str:
 
     loop = asyncio.get_running_loop()
     navigator = TopNavigator(session)
-    encodings = {codecs.lookup(each).name for each in (terminal_encoding(), session.terminal.err.encoding)}
+    encodings = {
+        codecs.lookup(encoding).name for encoding in (terminal_encoding(), session.terminal.err.encoding)
+    }
     navigator.start(words)
     for number in _STOP_SIGNALS:
         loop.add_signal_handler(number, navigator.quit, _SIGNALLED + number)

@@ -81,13 +81,13 @@ async def completions(typed: str, watcher: ClusterWatcher, terminal: Terminal) -
         case []:
             choices = _FIRST_WORDS
         case ["topic" | "messages"]:
-            choices = [each.name for each in watcher.topics.topics]
+            choices = [topic.name for topic in watcher.topics.topics]
         case ["group"]:
-            choices = [each.group_id for each in watcher.groups.groups]
+            choices = [group.group_id for group in watcher.groups.groups]
         case ["queue"]:
-            choices = [each.name for each in watcher.queues.queues]
+            choices = [queue.name for queue in watcher.queues.queues]
         case ["ctx"]:
             choices = complete_contexts()
         case ["kraft", *words] | [*words]:
             choices = await asyncio.to_thread(embedded.complete, words, word, terminal)
-    return [each for each in map(shlex.quote, choices) if each.startswith(word)]
+    return [choice for choice in map(shlex.quote, choices) if choice.startswith(word)]

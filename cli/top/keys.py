@@ -19,7 +19,7 @@ def press(navigator: TopNavigator, key: str) -> None:
     with navigator.failure_as_notice():
         if navigator.input is not None:
             _edit(navigator, navigator.input, key)
-        elif action := next((each for each in navigator.view.actions() if each.key == key), None):
+        elif action := next((offered for offered in navigator.view.actions() if offered.key == key), None):
             action.act()
         elif key == "/":
             navigator.view.ask_filter()

@@ -26,9 +26,9 @@ def draw_screen(navigator: TopNavigator, width: int, height: int) -> list[Strip]
     navigator.width = columns - _MARGINS
     navigator.view.sync()
     header = [_status(navigator, columns), _tabs(navigator, columns)]
-    footer = [line(" ") + each for each in _footer(navigator, columns - 2)][-(rows // 2) :]
+    footer = [line(" ") + strip for strip in _footer(navigator, columns - 2)][-(rows // 2) :]
     lines = header + _framed(navigator, columns, rows - len(header) - len(footer)) + footer
-    return [fitted(each, width) for each in lines[rows - height :]]
+    return [fitted(strip, width) for strip in lines[rows - height :]]
 
 
 def _status(navigator: TopNavigator, width: int) -> Strip:
@@ -43,7 +43,7 @@ def _status(navigator: TopNavigator, width: int) -> Strip:
         parts.append(Styled("connecting…", "dim"))
     else:
         overview = cluster.overview
-        running = sum(each.state == "up" for each in overview.brokers)
+        running = sum(broker.state == "up" for broker in overview.brokers)
         label = health_label(overview)
         parts.append(Styled(f"● {label.text}", label.style))
         parts.append(Styled(f"{running}/{len(overview.brokers)} brokers"))
@@ -70,7 +70,7 @@ def _tabs(navigator: TopNavigator, width: int) -> Strip:
         for number, name in enumerate(TABS, 1)
     }
     for name in reversed(TABS):
-        if name != current and sum(each.cell_length for each in (*tabs.values(), hint)) > width:
+        if name != current and sum(strip.cell_length for strip in (*tabs.values(), hint)) > width:
             del tabs[name]
     shown = Strip.join(tabs.values())
     return spread(shown.crop(0, shown.cell_length - 1), hint, width)
@@ -95,7 +95,7 @@ def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
         )
 
     body = (view.draw(inner_width, inner_height) + [BLANK] * inner_height)[:inner_height]
-    path = "".join(f" {each.title} ▸" for each in navigator.stack[:-1])
+    path = "".join(f" {outer_view.title} ▸" for outer_view in navigator.stack[:-1])
     words = view.pane.words
     position = view.pane.position
     title = line(
@@ -113,7 +113,7 @@ def _framed(navigator: TopNavigator, width: int, height: int) -> list[Strip]:
     right = line(Styled(" │", colour))
     return [
         edge("╭╮", title),
-        *(left + fitted(each, inner_width) + right for each in body),
+        *(left + fitted(strip, inner_width) + right for strip in body),
         edge("╰╯", line(Styled(age, "dim")), line(position and f" {position} ")),
     ]
 
@@ -126,9 +126,11 @@ def _footer(navigator: TopNavigator, width: int) -> list[Strip]:
     else:
         lines = [fitted(line(Styled(f"incomplete: {gap}", "yellow")), width) for gap in view.gaps[:1]]
     if typed is not None:
-        advice = [each for text in typed.advice for each in paragraph(text, width, "yellow")[:_MESSAGE_LINES]]
+        advice = [
+            strip for text in typed.advice for strip in paragraph(text, width, "yellow")[:_MESSAGE_LINES]
+        ]
         return [*lines, *advice, typed.draw(width)]
-    keys = {each.key: each.label for each in view.actions()}
+    keys = {action.key: action.label for action in view.actions()}
     height = max(1, len(flowed(starmap(_hint, keys.items()), width)))
     if not navigator.running:  # the keys of all views get no line of their own
         leave = ("escape", "back") if len(navigator.stack) > 1 else ("q", "quit")

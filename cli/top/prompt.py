@@ -94,7 +94,7 @@ class InputLine:
     def draw(self, width: int) -> Strip:
         """The line, scrolled so that the cursor is visible."""
         before, after = (
-            re.sub(".", "*", each) if self.is_secret else each for each in (self.before, self.after)
+            re.sub(".", "*", text) if self.is_secret else text for text in (self.before, self.after)
         )
         label = line(Styled(self.label, "bold cyan"))
         typed = line(before[-width:], Styled(after[:1] or " ", "reverse"))

@@ -95,7 +95,7 @@ class CertificateFolder:
     def has_authority(self) -> bool:
         """Raises OSError if the disk cannot tell."""
         return any(
-            os.path.islink(each) or files.exists(each) for each in (self.authority_key, self.trust_store)
+            os.path.islink(path) or files.exists(path) for path in (self.authority_key, self.trust_store)
         )
 
     def key_store(self, kind: Kind, name: str) -> Path:
@@ -109,8 +109,8 @@ class CertificateFolder:
     def authorities(self) -> list[StoredCertificate]:
         """The trusted authorities. There are two during a rollover."""
         return [
-            StoredCertificate("authority", _common_name(each), self.trust_store, each)
-            for each in _read_certificates(self.trust_store)
+            StoredCertificate("authority", _common_name(certificate), self.trust_store, certificate)
+            for certificate in _read_certificates(self.trust_store)
         ]
 
     def issued(self) -> list[StoredCertificate]:
@@ -214,7 +214,7 @@ class CertificateFolder:
     def renew(self, stored: StoredCertificate, days: float | None = None) -> StoredCertificate:
         """Issue a certificate again, by default for as long as before."""
         lifetime = stored.expires - stored.certificate.not_valid_before_utc - CLOCK_SKEW
-        was_cut_short = any(stored.expires == each.expires for each in self.authorities())
+        was_cut_short = any(stored.expires == authority.expires for authority in self.authorities())
         usual = CERTIFICATE_DAYS if was_cut_short else max(1, round(lifetime / timedelta(days=1)))
         return self.issue(stored.kind, stored.name, stored.hosts, days or usual)
 
@@ -224,7 +224,7 @@ class CertificateFolder:
         self, days: float = AUTHORITY_DAYS, own: CertifiedKey | None = None
     ) -> StoredCertificate:
         """Step 1: add a new authority, or the operator's `own`, to the trust store."""
-        trusted = [each.certificate for each in self.authorities()]
+        trusted = [authority.certificate for authority in self.authorities()]
         if self._authority().certificate == (own and own.certificate):
             raise CertificateFolderError(
                 "this authority already issues the certificates. Specify a different one."
@@ -236,12 +236,14 @@ class CertificateFolder:
     def issue_by_next_authority(self) -> list[StoredCertificate]:
         """Step 2: let the new authority issue every certificate again. The old key is kept."""
         self.use_next_authority()
-        return [self.renew(each) for each in self.of_other_authorities()]
+        return [self.renew(stored) for stored in self.of_other_authorities()]
 
     def use_next_authority(self) -> None:
         """The first half of step 2, after which the new authority issues."""
         if self.next_key.exists():
-            self._trust([each.certificate for each in self.authorities()], read_identity(self.next_key))
+            self._trust(
+                [authority.certificate for authority in self.authorities()], read_identity(self.next_key)
+            )
             self.keep_old_key()
             files.replace(self.next_key, self.authority_key)
         elif not self._has_old_authorities():
@@ -269,11 +271,11 @@ class CertificateFolder:
     def of_other_authorities(self) -> list[StoredCertificate]:
         """The certificates that are not from the authority that issues."""
         authority = self.issuer()
-        return [each for each in self.issued() if not is_issued_by(each.certificate, authority)]
+        return [stored for stored in self.issued() if not is_issued_by(stored.certificate, authority)]
 
     def _has_old_authorities(self) -> bool:
         chain = self.issuing_chain()
-        return any(each.certificate not in chain for each in self.authorities())
+        return any(authority.certificate not in chain for authority in self.authorities())
 
     def _new_authority(self, days: float) -> CertifiedKey:
         # Two authorities of one name would confuse clients during a rollover.
@@ -293,7 +295,9 @@ class CertificateFolder:
         """Write the trust store with the authority's chain at its end, and return the authority."""
         chain = authority.chain
         replace_file(
-            self.trust_store, as_pem([*(each for each in others if each not in chain), *chain]), PUBLIC
+            self.trust_store,
+            as_pem([*(certificate for certificate in others if certificate not in chain), *chain]),
+            PUBLIC,
         )
         return self.authorities()[-len(chain)]
 

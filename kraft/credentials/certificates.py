@@ -42,7 +42,8 @@ class Validity(NamedTuple):
     def of(cls, chain: Sequence[x509.Certificate]) -> Self:
         """The time in which all certificates of a chain are valid."""
         return cls(
-            max(each.not_valid_before_utc for each in chain), min(each.not_valid_after_utc for each in chain)
+            max(certificate.not_valid_before_utc for certificate in chain),
+            min(certificate.not_valid_after_utc for certificate in chain),
         )
 
     def covers(self, moment: datetime) -> bool:
@@ -80,7 +81,9 @@ class CertifiedKey(NamedTuple):
 
 def as_pem(certificates: Iterable[x509.Certificate]) -> str:
     """The text of a file with these certificates."""
-    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates).decode()
+    return b"".join(
+        certificate.public_bytes(serialization.Encoding.PEM) for certificate in certificates
+    ).decode()
 
 
 def is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
@@ -117,7 +120,7 @@ def issue_client(authority: CertifiedKey, name: str, validity: Validity) -> Cert
 
 def normal_hosts(hosts: Iterable[str]) -> tuple[str, ...]:
     """The hosts as a certificate spells them. Raises ValueError."""
-    return tuple(str(each.value) for each in _alternative_names(hosts))
+    return tuple(str(name.value) for name in _alternative_names(hosts))
 
 
 def hosts_of(certificate: x509.Certificate) -> tuple[str, ...]:
@@ -126,7 +129,7 @@ def hosts_of(certificate: x509.Certificate) -> tuple[str, ...]:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return ()
-    return tuple(str(each.value) for each in names if isinstance(each, x509.DNSName | x509.IPAddress))
+    return tuple(str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
 
 
 def _issue(authority: CertifiedKey, name: str, hosts: Sequence[str], validity: Validity) -> CertifiedKey:

@@ -114,7 +114,7 @@ class ClientLogin(msgspec.Struct, frozen=True):
         }
 
     def _is_same_but_for_place(self, old: str, new: str) -> bool:
-        old, new = (re.sub(_CERTIFICATES, "", each) for each in (old, new))
+        old, new = (re.sub(_CERTIFICATES, "", text) for text in (old, new))
         return bool(re.fullmatch(_ADDRESS.join(map(re.escape, new.split(self.bootstrap))), old))
 
     def _common(self) -> dict[str, str]:
@@ -144,7 +144,7 @@ class ClientLogin(msgspec.Struct, frozen=True):
         return json.dumps(settings, indent=2) + "\n"
 
     def _franz_go_source(self) -> str:
-        brokers = ", ".join(f'"{each}"' for each in self.bootstrap.split(","))
+        brokers = ", ".join(f'"{address}"' for address in self.bootstrap.split(","))
         authority = self.authority.read_text()
         password = _quoted(self.password)
         return _FRANZ_GO.format(user=self.user, password=password, authority=authority, brokers=brokers)

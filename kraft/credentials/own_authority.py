@@ -36,9 +36,11 @@ def _problem(authority: CertifiedKey, now: datetime) -> str | None:
     validity = Validity.of(authority.chain)
     if len(chain) > MAX_CHAIN or not all(is_issued_by(*pair) for pair in pairwise((*chain, chain[-1]))):
         return f"the certificates do not lead to a root within {MAX_CHAIN} steps. {_CONTENT}"
-    if not all(_may_issue(each, below) for below, each in enumerate(chain)):
+    if not all(_may_issue(link, below) for below, link in enumerate(chain)):
         return "the certificate may not issue others. Use one with CA:TRUE and the key usage keyCertSign."
-    if any(isinstance(each.value, x509.NameConstraints) for link in chain for each in link.extensions):
+    if any(
+        isinstance(extension.value, x509.NameConstraints) for link in chain for extension in link.extensions
+    ):
         return (
             "the authority has name constraints, and node certificates also include localhost. "
             "Use an authority without name constraints."
@@ -55,8 +57,8 @@ def _problem(authority: CertifiedKey, now: datetime) -> str | None:
 
 def _may_issue(certificate: x509.Certificate, authorities_below: int) -> bool:
     is_authority = False
-    for each in certificate.extensions:
-        match each.value:
+    for extension in certificate.extensions:
+        match extension.value:
             case x509.BasicConstraints(ca=True, path_length=length):
                 is_authority = length is None or length >= authorities_below
             case x509.KeyUsage(key_cert_sign=False):

@@ -69,7 +69,7 @@ class SharedAuthority:
     def export(self) -> Authority:
         """The copy, for another node."""
         folder = self._folder
-        trusted, key = (each.read_text("utf-8") for each in (folder.trust_store, folder.authority_key))
+        trusted, key = (path.read_text("utf-8") for path in (folder.trust_store, folder.authority_key))
         next_key = folder.next_key.read_text("utf-8") if folder.next_key.exists() else ""
         return Authority(trusted, key, next_key, self.progress())
 

@@ -74,7 +74,7 @@ async def concurrently[T](coroutines: Sequence[Coroutine[object, None, T]]) -> l
     """Run the coroutines at once. The first failure cancels the others, and is raised."""
     try:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(each) for each in coroutines]
+            tasks = [group.create_task(coroutine) for coroutine in coroutines]
     except BaseExceptionGroup as errors:
         raise errors.exceptions[0] from None
     return [task.result() for task in tasks]

@@ -118,13 +118,17 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     def bootstrap(self) -> str:
         """`host:port,…` of all brokers."""
         brokers = (node for node in self.nodes if node.serves)
-        return ",".join(f"{it.client_host or self.client_host}:{it.public_kafka_port}" for it in brokers)
+        return ",".join(
+            f"{node.client_host or self.client_host}:{node.public_kafka_port}" for node in brokers
+        )
 
     @property
     def container_bootstrap(self) -> str:
         """`host:port,…` of all brokers for containers; empty without `container_host`."""
         nodes = (node for node in self.nodes if node.container_port)
-        return ",".join(f"{it.container_host or self.container_host}:{it.container_port}" for it in nodes)
+        return ",".join(
+            f"{node.container_host or self.container_host}:{node.container_port}" for node in nodes
+        )
 
     @property
     def brokers(self) -> list[int]:
@@ -183,7 +187,9 @@ def with_container_listeners(plan: ClusterPlan, host: str, port: int | None = No
         node_id: reserve_port(HOST) if port is None else port + index
         for index, node_id in enumerate(plan.brokers)
     }
-    nodes = tuple(msgspec.structs.replace(it, container_port=ports.get(it.node_id)) for it in plan.nodes)
+    nodes = tuple(
+        msgspec.structs.replace(node, container_port=ports.get(node.node_id)) for node in plan.nodes
+    )
     return msgspec.structs.replace(plan, nodes=nodes, container_host=host)
 
 

@@ -123,7 +123,8 @@ class HumanFormatter(logging.Formatter):
         if record.exc_info:
             # The indentation keeps a line break in an error's text from beginning a line like the node's own.
             line += "".join(
-                f"\n  {printable(each)}" for each in self.formatException(record.exc_info).split("\n")
+                f"\n  {printable(trace_line)}"
+                for trace_line in self.formatException(record.exc_info).split("\n")
             )
         return line
 

@@ -64,7 +64,7 @@ class HttpPort:
     async def close(self) -> None:
         """End the application and all connections."""
         if self._runner.server is not None:
-            transports = [each.transport for each in self._runner.server.connections]
+            transports = [connection.transport for connection in self._runner.server.connections]
             await self._runner.cleanup()
             for transport in filter(None, transports):
                 transport.abort()  # a caller that does not read would keep its connection
@@ -119,7 +119,7 @@ class _Strangers:
 
     def add(self, connection: _Connection) -> None:
         while len(self.unanswered) - len(self.admitted) >= max(1, self._most()):
-            next(each for each in self.unanswered if each not in self.admitted).drop()
+            next(other for other in self.unanswered if other not in self.admitted).drop()
         self.unanswered[connection] = 0
 
     def set(self, connection: _Connection, size: int) -> None:

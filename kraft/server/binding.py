@@ -29,7 +29,7 @@ async def bind_host(host: str, port: int) -> list[socket.socket]:
 async def _addresses_of(host: str, port: int) -> Sequence[tuple[int, tuple[object, ...]]]:
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    return list(dict.fromkeys((each[0], each[4]) for each in found))
+    return list(dict.fromkeys((info[0], info[4]) for info in found))
 
 
 def bind_addresses(addresses: Sequence[tuple[int, tuple[object, ...]]], port: int) -> list[socket.socket]:

@@ -81,7 +81,7 @@ async def check_no_original(
 
 def _other_servers(config: NodeConfig) -> list[Address]:
     own = config.network.advertised_node_listener
-    return [each for each in config.cluster.bootstrap_servers if each != own]
+    return [server for server in config.cluster.bootstrap_servers if server != own]
 
 
 @contextlib.asynccontextmanager
@@ -122,7 +122,7 @@ async def _has_quorum(servers: Sequence[Address], make_peer: MakePeer) -> bool:
             await connected.wait()
             connected.clear()
             replies = await asyncio.gather(*map(known_quorum, peers))
-            if any(each is not None and each.voters for each in replies):
+            if any(reply is not None and reply.voters for reply in replies):
                 return True
             if None not in replies:
                 break
@@ -136,7 +136,7 @@ async def _has_dynamic_quorum(servers: Sequence[Address], make_peer: MakePeer) -
     async with _dialling(peers, _FOUNDING_TIMEOUT):
         while undialled:
             await asyncio.sleep(_DIAL_POLL)
-            for peer in [each for each, error in undialled.items() if each.last_error is not error]:
+            for peer in [peer for peer, error in undialled.items() if peer.last_error is not error]:
                 del undialled[peer]
                 if (found := await known_quorum(peer)) is not None and found.is_dynamic:
                     return True

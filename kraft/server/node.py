@@ -355,7 +355,9 @@ class Node:
     async def _check_no_original(self, member: QuorumMember) -> None:
         voter = member.driver.voters.get(self._config.node_id)
         former = (voter.address if voter is not None and voter.port else None, self._config.former_address)
-        await check_no_original(self._config, [each for each in former if each is not None], self._peer)
+        await check_no_original(
+            self._config, [address for address in former if address is not None], self._peer
+        )
 
     async def _listen(
         self, ports: NodePorts, starts: _Starts, broker: BrokerServer | None
@@ -401,7 +403,7 @@ class Node:
             on_up=on_up,
             on_down=on_down,
         )
-        role = with_level(",".join(sorted(each.value for each in config.roles)))
+        role = with_level(",".join(sorted(node_role.value for node_role in config.roles)))
         options = PeerOptions(role, self._incarnation.hex, rng=self._rng, security=security)
         return peer.configure(replace(options, backoff_max=REDIAL_WITHIN) if config.is_member else options)
 
@@ -675,8 +677,14 @@ def _other_machines(config: NodeConfig, broker: BrokerServer) -> set[Address]:
     """One node of each other machine with a broker, or else the other controllers."""
     brokers = broker.metadata.image.brokers
     own = machine_of(brokers, config.node_id)
-    endpoints = {each.machine: each.node_endpoint for each in brokers.values() if each.machine != own}
-    return {Address(each.host, each.port) for each in endpoints.values()} or _other_servers(config)
+    endpoints = {
+        registered.machine: registered.node_endpoint
+        for registered in brokers.values()
+        if registered.machine != own
+    }
+    return {Address(endpoint.host, endpoint.port) for endpoint in endpoints.values()} or _other_servers(
+        config
+    )
 
 
 def _newest_image(member: QuorumMember | None, broker: BrokerServer | None) -> MetadataImage:

@@ -64,7 +64,10 @@ class NodePorts:
         return BrokerAddresses(tuple(endpoints), PeerEndpoint(node.host, node.port or port), secured)
 
     async def _bind(self, name: str, address: Address, bind: Bind) -> int:
-        ports = [self._network.node_listener.port, *(each.address.port for each in self._network.listeners)]
+        ports = [
+            self._network.node_listener.port,
+            *(listener.address.port for listener in self._network.listeners),
+        ]
         # `[::]` serves IPv4 too, unless another listener does so on the same port (KIP-797).
         if address.host == "::" and not (address.port and ports.count(address.port) > 1):
             address = address._replace(host="")
@@ -79,7 +82,7 @@ class NodePorts:
 
     async def check_advertised(self) -> None:
         """Warn of each advertised listener that clients can reach only if its address is forwarded."""
-        await asyncio.gather(*(self._check(*each) for each in self._network.advertised_listeners))
+        await asyncio.gather(*(self._check(*listener) for listener in self._network.advertised_listeners))
 
     async def _check(self, name: str, given: Address) -> None:
         bound = self._bound[name]
@@ -133,7 +136,10 @@ async def advertised_problem(advertised: Address, bound: Address) -> str | None:
 
 async def _resolve(host: str) -> set[str]:
     try:
-        return {each["host"] for each in await SharedLookupResolver().resolve(host, family=socket.AF_UNSPEC)}
+        return {
+            resolved["host"]
+            for resolved in await SharedLookupResolver().resolve(host, family=socket.AF_UNSPEC)
+        }
     except OSError, ValueError:
         return set()
 

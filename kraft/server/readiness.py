@@ -115,20 +115,20 @@ class Readiness:
         if not only_own:
             return lagging + self._missing.reasons(None)
         brokers = (own, *(() if self._further is None else self._further.broker_ids))
-        return lagging + [reason for each in brokers for reason in self._missing.reasons(each)]
+        return lagging + [reason for broker_id in brokers for reason in self._missing.reasons(broker_id)]
 
     def _follows(self, quorum: QuorumDescription) -> bool:
         """Whether this very process follows. The active controller's figures may be its predecessor's."""
         member = self._member
         if member is None:
             return True
-        is_full = sum(each.is_learner for each in quorum.observers) >= MAX_LEARNERS
-        is_static = all(each.directory_id is None for each in quorum.voters)
+        is_full = sum(observer.is_learner for observer in quorum.observers) >= MAX_LEARNERS
+        is_static = all(voter.directory_id is None for voter in quorum.voters)
         if (is_full or is_static) and self._broker is not None and not member.is_voter:
             return True  # the active controller may not take this learner
         is_listed = any(
-            each.node_id == self._node_id
-            for each in (*quorum.voters, *(each for each in quorum.observers if each.is_learner))
+            node.node_id == self._node_id
+            for node in (*quorum.voters, *(observer for observer in quorum.observers if observer.is_learner))
         )
         return is_listed and member.service.leadership == Leadership(quorum.term, quorum.leader_id)
 
@@ -155,7 +155,7 @@ class Readiness:
             topics = self._member.service.image.topics
         if topics is not self._counted:
             missing = MissingReplicas()
-            partitions = chain.from_iterable(each.partitions for each in topics)
+            partitions = chain.from_iterable(topic.partitions for topic in topics)
             while chunk := list(islice(partitions, DEADLINES_PER_STEP)):
                 missing.count(chunk)
                 await asyncio.sleep(0)

@@ -13,9 +13,9 @@ def with_extension(path: str, extensions: Sequence[str]) -> str | None:
 
     A project has the shell script `gradlew` beside `gradlew.bat`, and `shutil.which` may find the script.
     """
-    has_extension = path.lower().endswith(tuple(each.lower() for each in extensions))
-    candidates = [path] if has_extension else [*(path + each for each in extensions), path]
-    return next((os.path.normpath(each) for each in candidates if os.path.isfile(each)), None)
+    has_extension = path.lower().endswith(tuple(extension.lower() for extension in extensions))
+    candidates = [path] if has_extension else [*(path + extension for extension in extensions), path]
+    return next((os.path.normpath(candidate) for candidate in candidates if os.path.isfile(candidate)), None)
 
 
 def command_line(program: str, arguments: Sequence[str]) -> str:

@@ -21,7 +21,11 @@ if sys.platform == "win32":
 
     def find_program(name: str) -> str | None:
         """The file that a shell would run. Windows itself would not find `npm.cmd`."""
-        extensions = [each for each in os.environ.get("PATHEXT", ".COM;.EXE;.BAT;.CMD").split(";") if each]
+        extensions = [
+            extension
+            for extension in os.environ.get("PATHEXT", ".COM;.EXE;.BAT;.CMD").split(";")
+            if extension
+        ]
         return batch_files.with_extension(shutil.which(name) or name, extensions)
 
     def passed_signals() -> list[signal.Signals]:

@@ -61,4 +61,4 @@ def _full_ranges(smaps: str) -> Iterator[tuple[int, int]]:
             start = 0
             end = 0
             if values[0] == "rw-p" and values[4:] in ([], ["[heap]"]):
-                start, end = (int(each, 16) for each in name.split("-"))
+                start, end = (int(address, 16) for address in name.split("-"))

@@ -46,7 +46,7 @@ def native_pair(find: Callable[[str, str], Any]) -> tuple[Any, Any]:
     """Two connected sockets that belong to no greenlet. `find` gives a module's name as before gevent."""
     if sys.platform == "win32":  # has no pairs of its own
         native = find("_socket", "socket")
-        first, second = (native(fileno=each.detach()) for each in socket.socketpair())
+        first, second = (native(fileno=end.detach()) for end in socket.socketpair())
     else:
         first, second = find("_socket", "socketpair")(socket.AF_UNIX)
     return first, second

@@ -187,15 +187,15 @@ async def explain(
     header = ("principal", "operation", "resource", "name", "host", "outcome", "rule")
     rows = [
         (
-            each.principal,
-            each.operation,
-            each.resource_type,
-            each.resource_name,
-            each.host,
-            Styled("allowed", "green") if each.allowed else Styled("denied", "red"),
-            _rule(each),
+            action.principal,
+            action.operation,
+            action.resource_type,
+            action.resource_name,
+            action.host,
+            Styled("allowed", "green") if action.allowed else Styled("denied", "red"),
+            _rule(action),
         )
-        for each in explanation.actions
+        for action in explanation.actions
     ]
     session.show(explanation, lambda: [Table(header, rows, "no actions")])
 

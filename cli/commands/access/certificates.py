@@ -114,7 +114,7 @@ async def node(
 
     The first certificate also creates the CA. An earlier certificate of the name is replaced.
     """
-    every_host = [each.strip() for text in hosts or [name] for each in text.split(",")]
+    every_host = [host.strip() for text in hosts or [name] for host in text.split(",")]
     made = _issue(session, folder, "node", name, every_host, days)
     if made is None:
         return
@@ -223,20 +223,20 @@ async def renew(
     limit_ms = None if within is None else parse_duration_ms(within)
     with _opened(folder) as opened:
         issued = opened.issued()
-        names = matching("certificate", names or (), {each.name for each in issued})
-        for name in sorted(set(names) - {each.name for each in issued}):
+        names = matching("certificate", names or (), {stored.name for stored in issued})
+        for name in sorted(set(names) - {stored.name for stored in issued}):
             raise not_found(
-                "certificate", name, (each.name for each in issued), "See `kraft certificates list`."
+                "certificate", name, (stored.name for stored in issued), "See `kraft certificates list`."
             )
         due = [
-            each
-            for each in issued
-            if (not names or each.name in names)
-            and (limit_ms is None or _time_left(each).total_seconds() * 1000 <= limit_ms)
+            stored
+            for stored in issued
+            if (not names or stored.name in names)
+            and (limit_ms is None or _time_left(stored).total_seconds() * 1000 <= limit_ms)
         ]
-        if due and not session.proceeds(f"renew {', '.join(each.name for each in due)}"):
+        if due and not session.proceeds(f"renew {', '.join(stored.name for stored in due)}"):
             return
-        renewed = [opened.renew(each, days) for each in due]
+        renewed = [opened.renew(stored, days) for stored in due]
         _warn_of_authority(session, opened, renewed)
     _show(session, renewed, [_RELOAD] if renewed else [], "nothing to renew")
 
@@ -296,7 +296,7 @@ def _is_of_node(folder: CertificateFolder) -> bool:
     """Whether a node of a cluster made with --secure keeps the folder."""
     from kraft.server.config.start import MEMBERSHIP_FILE
 
-    return any((each.parent / MEMBERSHIP_FILE).exists() for each in (folder.path, folder.path.resolve()))
+    return any((path.parent / MEMBERSHIP_FILE).exists() for path in (folder.path, folder.path.resolve()))
 
 
 def _pause(folder: CertificateFolder, wait: str | None) -> timedelta:
@@ -349,8 +349,8 @@ def _advice_in_cluster(
 def _plan(progress: RolloverProgress) -> list[str]:
     """The steps that the nodes will take by themselves."""
     first, second = (
-        f"{datetime.fromtimestamp(each, UTC):%Y-%m-%d %H:%M} UTC"
-        for each in (progress.due, progress.due + progress.wait)
+        f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d %H:%M} UTC"
+        for moment in (progress.due, progress.due + progress.wait)
     )
     retire = "the nodes trust only the new authority. Copy their join-token again then."
     if progress.next_step == "issue":
@@ -399,7 +399,9 @@ def _key_advice(folder: CertificateFolder) -> str:
 def _warn_of_authority(
     session: Invocation, folder: CertificateFolder, made: Iterable[StoredCertificate]
 ) -> None:
-    if {each.expires for each in made} & {each.expires for each in folder.authorities()}:
+    if {certificate.expires for certificate in made} & {
+        authority.expires for authority in folder.authorities()
+    }:
         session.warn(
             "a certificate expires when its certificate authority does. "
             "See `kraft certificates rollover --help`."
@@ -419,29 +421,29 @@ def _show(
 ) -> None:
     shown = [
         ShownCertificate(
-            each.name,
-            each.kind,
-            each.hosts,
-            f"{each.expires:%Y-%m-%dT%H:%M:%SZ}",
-            _time_left(each).days,
-            str(each.path),
+            certificate.name,
+            certificate.kind,
+            certificate.hosts,
+            f"{certificate.expires:%Y-%m-%dT%H:%M:%SZ}",
+            _time_left(certificate).days,
+            str(certificate.path),
         )
-        for each in stored
+        for certificate in stored
     ]
     rows = (
         (
-            each.name,
-            each.kind,
-            each.expires[:10],
-            _days_cell(each, source),
-            ",".join(each.hosts) or None,
-            each.file,
+            certificate.name,
+            certificate.kind,
+            certificate.expires[:10],
+            _days_cell(certificate, source),
+            ",".join(certificate.hosts) or None,
+            certificate.file,
         )
-        for each, source in zip(shown, stored, strict=True)
+        for certificate, source in zip(shown, stored, strict=True)
     )
     blocks: list[Block] = [Table(("name", "kind", "expires", "days left", "hosts", "file"), rows, empty)]
     blocks += ["", *advice] if advice else []
-    session.show({"certificates": shown}, lambda: blocks, (each.name for each in shown))
+    session.show({"certificates": shown}, lambda: blocks, (certificate.name for certificate in shown))
 
 
 def _days_cell(shown: ShownCertificate, stored: StoredCertificate) -> Styled:

@@ -32,12 +32,12 @@ async def list_quotas(
     """List all quotas, or those of a user, a client or an address."""
     found = await quotas.list_quotas(session.target, QuotaHolder(user, client_id, ip))
     rows = (
-        (each.entity.user, each.entity.client_id, each.entity.ip, key, _limit(key, value))
-        for each in found
-        for key, value in each.limits.items()
+        (quota.entity.user, quota.entity.client_id, quota.entity.ip, key, _limit(key, value))
+        for quota in found
+        for key, value in quota.limits.items()
     )
     table = Table(("user", "client id", "ip", "quota", "limit"), rows, Remark("no quotas"))
-    session.show({"quotas": found}, lambda: [table], (each.entity for each in found))
+    session.show({"quotas": found}, lambda: [table], (quota.entity for quota in found))
 
 
 @noun.command(
@@ -94,7 +94,7 @@ async def delete(
     if holders == [given]:
         await _delete(session, given, keys or [])
     else:
-        named = {str(each): each for each in holders}
+        named = {str(holder): holder for holder in holders}
         await for_each(session, list(named), lambda part, name: _delete(part, named[name], keys or []))
 
 

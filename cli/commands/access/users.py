@@ -25,13 +25,13 @@ _SET_EXAMPLE: Final = "echo s3cret | kraft users set shop"
 
 def _complete_users(ctx: typer.Context) -> list[str]:
     async def names(target: Target) -> list[str]:
-        return [each.user for each in await users.list_credentials(target)]
+        return [credential.user for credential in await users.list_credentials(target)]
 
     return live_names(ctx, names)
 
 
 async def _users(session: Invocation) -> set[str]:
-    return {each.user for each in await users.list_credentials(session.target)}
+    return {credential.user for credential in await users.list_credentials(session.target)}
 
 
 _UserPattern = Annotated[
@@ -56,9 +56,11 @@ _Mechanisms = Annotated[
 async def list_users(session: Invocation) -> None:
     """List the SCRAM users. Users of PLAIN, OAuth and certificates are kept outside the cluster."""
     found = await users.list_credentials(session.target)
-    rows = ((each.user, each.mechanism, each.iterations) for each in found)
+    rows = ((credential.user, credential.mechanism, credential.iterations) for credential in found)
     table = Table(("user", "mechanism", "iterations"), rows, Remark("no SCRAM users"))
-    session.show({"credentials": found}, lambda: [table], dict.fromkeys(each.user for each in found))
+    session.show(
+        {"credentials": found}, lambda: [table], dict.fromkeys(credential.user for credential in found)
+    )
 
 
 @noun.command("set", task="set the password of {user!r}", changes=True, examples=[_SET_EXAMPLE])
@@ -78,7 +80,7 @@ async def set_password(
     The password comes from a hidden prompt, a pipe or a file. A new user gets SCRAM-SHA-512.
     """
     plan = await users.plan_password(session.target, user, mechanisms or (), iterations)
-    lines = [f"set the {each.mechanism} password of {user}" for each in plan.changed]
+    lines = [f"set the {credential.mechanism} password of {user}" for credential in plan.changed]
     if is_pattern(user):
         session.warn(f"{user!r} is treated as a literal user name, not as a pattern")
     if session.proceeds(f"set the password of {user}"):
@@ -87,7 +89,7 @@ async def set_password(
             await users.set_credential(session.target, credential, password)
             session.done(line)
     session.show(plan, lambda: [("would " if session.is_preview else "") + line for line in lines], [user])
-    session.warn(*(f"the {each.mechanism} password of {user} is unchanged" for each in plan.kept))
+    session.warn(*(f"the {credential.mechanism} password of {user} is unchanged" for credential in plan.kept))
 
 
 @noun.command(
@@ -105,7 +107,7 @@ async def delete(session: Invocation, user: _UserPattern, mechanisms: _Mechanism
         for credential in plan:
             await users.delete_credential(session.target, credential)
             session.done(f"deleted the {credential.mechanism} password of {user}")
-    planned = [f"would delete the {each.mechanism} password of {user}" for each in plan]
+    planned = [f"would delete the {credential.mechanism} password of {user}" for credential in plan]
     session.show({"credentials": plan}, lambda: session.finished.values() or planned, [user])
 
 

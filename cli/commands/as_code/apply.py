@@ -53,7 +53,7 @@ async def apply(
     show_plan(session, plan, list(map(str, missing)) if session.is_preview else ())
     for obstacle in plan.obstacles if session.is_preview else (*plan.obstacles, *missing):
         raise obstacle
-    action = tally(Counter((each.action, each.resource.kind) for each in plan.steps))
+    action = tally(Counter((step.action, step.resource.kind) for step in plan.steps))
     if plan.steps and session.proceeds(action, Impact.DESTROYS if plan.destroys else Impact.ALTERS):
         session.note(f"Done: {await carry_out(session, plan, passwords, sources, rate)}.")
 
@@ -65,11 +65,11 @@ async def secrets_for(
     passwords = {}
     sources = {}
     missing = []
-    for _, resource, values in (each for each in plan.steps if each.action is not Action.DELETE):
+    for _, resource, values in (step for step in plan.steps if step.action is not Action.DELETE):
         try:
             if resource.kind is Kind.USER:
                 passwords[resource.name] = password_of(resource)
-            elif resource.kind is Kind.MIRROR and any(each.key == SOURCE for each in values):
+            elif resource.kind is Kind.MIRROR and any(value.key == SOURCE for value in values):
                 sources[resource.name] = await source_of(resource)
         except OperationError as error:
             missing.append(error)

@@ -50,10 +50,10 @@ def _files(path: Path) -> Iterator[Path]:
         yield path
         return
     found = [
-        each
-        for each in sorted(path.rglob("*"))
-        if each.suffix.lower() in (".yaml", ".yml")
-        and not any(part.startswith(".") for part in each.relative_to(path).parts)
+        file
+        for file in sorted(path.rglob("*"))
+        if file.suffix.lower() in (".yaml", ".yml")
+        and not any(part.startswith(".") for part in file.relative_to(path).parts)
     ]
     if not found:
         raise invalid(f"{path} has no *.yaml or *.yml", "Name a file.")

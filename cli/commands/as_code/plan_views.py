@@ -45,12 +45,12 @@ class ShownPlan(msgspec.Struct, frozen=True):
 
 def show_plan(session: Invocation, plan: ClusterPlan, more_warnings: Sequence[str] = ()) -> None:
     """Print the steps on stdout, and the warnings and the deletions that are held back on stderr."""
-    doomed = {each.name: each for each in plan.doomed_topics}
+    doomed = {topic.name: topic for topic in plan.doomed_topics}
     changes, unlisted = (
-        tuple(_shown(each, doomed) for each in steps) for steps in (plan.steps, plan.held_back)
+        tuple(_shown(step, doomed) for step in steps) for steps in (plan.steps, plan.held_back)
     )
     shown = ShownPlan(changes, unlisted, (*plan.warnings, *plan.losses, *more_warnings))
-    session.show(shown, lambda: _view(changes), (each.resource.label for each in plan.steps))
+    session.show(shown, lambda: _view(changes), (step.resource.label for step in plan.steps))
     session.warn(*shown.warnings)
     if plan.held_back:
         named = ", ".join(map(_deleted_part, plan.held_back[:_NAMED_DELETIONS]))
@@ -77,7 +77,7 @@ def _amount(kind: Kind, count: int) -> str:
 
 
 def _deleted_part(step: Step) -> str:
-    keys = " ".join(each.key for each in step.values)
+    keys = " ".join(value.key for value in step.values)
     return f"{step.resource.label} ({keys})" if keys else step.resource.label
 
 
@@ -88,7 +88,7 @@ def _shown(step: Step, doomed: Mapping[str, TopicDeletionPlan]) -> ShownChange:
         step.action,
         resource.kind,
         resource.name,
-        tuple(each.redacted() for each in step.values),
+        tuple(value.redacted() for value in step.values),
         None if resource.place == NOWHERE else str(resource.place),
         None if topic is None else topic.records,
         topic is not None and topic.records_at_most,
@@ -100,23 +100,23 @@ def _view(changes: Sequence[ShownChange]) -> Iterator[Block]:
         sign, colour = _SIGNS[change.action]
         loss = "" if change.records is None else f" ({records_text(change.records)})"
         yield Styled(f"{sign} {change.kind} {change.name}".rstrip() + loss, colour)
-        for each in change.values:
-            if change.kind is not Kind.SUBJECT or each.key in CONFIG_DEFAULTS:
-                yield f"    {_value_line(change, each)}"
+        for value in change.values:
+            if change.kind is not Kind.SUBJECT or value.key in CONFIG_DEFAULTS:
+                yield f"    {_value_line(change, value)}"
                 continue
-            yield f"    {each.key}"
+            yield f"    {value.key}"
             if change.action is Action.ALTER:
-                yield from difference_view(difference(each.before or "", each.after or ""), " " * 6)
+                yield from difference_view(difference(value.before or "", value.after or ""), " " * 6)
     if changes:
-        yield from ("", f"Plan: {tally(Counter((each.action, each.kind) for each in changes))}.")
+        yield from ("", f"Plan: {tally(Counter((change.action, change.kind) for change in changes))}.")
     else:
         yield "The cluster matches the files."
 
 
 def _value_line(change: ShownChange, value: ValueChange) -> str:
     before, after = (
-        "not set" if each is None else format_config_value(value.key, each) or "''"
-        for each in (value.before, value.after)
+        "not set" if text is None else format_config_value(value.key, text) or "''"
+        for text in (value.before, value.after)
     )
     if change.kind is Kind.USER and not (value.before and value.after):
         return value.key

@@ -107,7 +107,7 @@ def _waiting(session: Invocation, label: str, patience: float, total: int | None
 
     def on_look(size: int, problems: Sequence[str]) -> None:
         limit = format_duration(round(patience * 1000))
-        for problem in (each for each in problems if each not in said):
+        for problem in (problem for problem in problems if problem not in said):
             session.note(f"{label} for up to {limit} (--wait): {problem}")
         said.update(problems)
         bar.update(size)

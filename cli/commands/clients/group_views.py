@@ -17,17 +17,17 @@ def list_view(groups: Sequence[GroupDetails]) -> Iterator[Block]:
     """A row for each group. The columns `idle` and `note` appear if a group has a value there."""
     rows = (
         (
-            each.group_id,
-            each.type,
-            state_cell(each),
-            members_cell(each),
-            lag_cell(each),
-            ",".join(each.topics) or None,
-            lag_time_cell(each),
-            _idle_cell(each),
-            note_cell(each),
+            group.group_id,
+            group.type,
+            state_cell(group),
+            members_cell(group),
+            lag_cell(group),
+            ",".join(group.topics) or None,
+            lag_time_cell(group),
+            _idle_cell(group),
+            note_cell(group),
         )
-        for each in groups
+        for group in groups
     )
     header = ("group", "type", "state", "members", "lag", "topics", "lag time", "idle", "note")
     yield without_blanks(
@@ -53,20 +53,23 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
     }
     yield Fields({label: value for label, value in fields.items() if value is not None})
     yield Heading("Partitions")
-    owners = {each.member_id: f"{each.instance_id or each.client_id}@{each.host}" for each in group.members}
+    owners = {
+        member.member_id: f"{member.instance_id or member.client_id}@{member.host}"
+        for member in group.members
+    }
     rows = (
         (
-            each.topic,
-            each.partition,
-            offset_cell(each.committed),
-            offset_cell(each.end),
-            count(each.lag),
-            ",".join(owners[member_id] for member_id in each.member_ids) or None,
-            offset_cell(each.start),
-            age(each.lag_ms),
-            note_cell(each),
+            partition.topic,
+            partition.partition,
+            offset_cell(partition.committed),
+            offset_cell(partition.end),
+            count(partition.lag),
+            ",".join(owners[member_id] for member_id in partition.member_ids) or None,
+            offset_cell(partition.start),
+            age(partition.lag_ms),
+            note_cell(partition),
         )
-        for each in group.offsets
+        for partition in group.offsets
     )
     position = "start" if group.type == SHARE else "committed"
     header = ("topic", "partition", position, "end", "lag", "consumer", "log start", "lag time", "note")
@@ -80,8 +83,14 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
 def members_table(members: Sequence[GroupMember]) -> Table:
     """A row for each member."""
     rows = (
-        (each.member_id, each.instance_id, each.client_id, each.host, partitions_cell(each.assignment))
-        for each in members
+        (
+            member.member_id,
+            member.instance_id,
+            member.client_id,
+            member.host,
+            partitions_cell(member.assignment),
+        )
+        for member in members
     )
     columns = ("member", "instance", "client", "host", "partitions")
     return Table(columns, rows, optional=("client", "instance", "partitions"))
@@ -91,14 +100,14 @@ def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
     """The old and the new offsets, and the consequence."""
     rows = (
         (
-            each.topic,
-            each.partition,
-            offset_cell(each.current),
-            offset_cell(each.new),
-            count(each.lag),
-            _effect(each),
+            change.topic,
+            change.partition,
+            offset_cell(change.current),
+            offset_cell(change.new),
+            count(change.lag),
+            _effect(change),
         )
-        for each in plan.changes
+        for change in plan.changes
     )
     yield Table(("topic", "partition", "old", "new", "new lag", "effect"), rows)
     outcome = f"{counted(plan.replayed, 'offset')} to read again, {plan.skipped:,} to skip"

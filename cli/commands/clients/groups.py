@@ -129,7 +129,7 @@ async def list_groups(
     if sort is not _Order.NAME:
         groups.sort(key=lambda group: -((group.lag if sort is _Order.LAG else group.lag_ms) or 0))
     session.show(
-        GroupList(tuple(groups), gaps), lambda: list_view(groups), (each.group_id for each in groups)
+        GroupList(tuple(groups), gaps), lambda: list_view(groups), (listed.group_id for listed in groups)
     )
     session.warn(*gaps)
 
@@ -192,8 +192,8 @@ async def reset(
     """
     goal = await _goal(session, to, shift_by, to_group, to_file)
     chosen = list[str]()
-    for name, colon, partitions in (each.partition(":") for each in topics or ()):
-        chosen += (each + colon + partitions for each in await TOPICS.expand(session, [name]))
+    for name, colon, partitions in (topic.partition(":") for topic in topics or ()):
+        chosen += (topic + colon + partitions for topic in await TOPICS.expand(session, [name]))
     plan = session.previewed(await plan_reset(session.target, group, goal, chosen))
     if session.proceeds(f"reset group {group}", Impact.DESTROYS):
         await apply_reset(session.target, plan)
@@ -220,7 +220,7 @@ async def delete(
     If any group is unknown or has members, no group is deleted.
     """
     plan = await removal.plan_group_deletion(session.target, groups)
-    ids = [each.group_id for each in plan.groups]
+    ids = [group.group_id for group in plan.groups]
     session.warn(*plan.warnings)
     if session.proceeds(f"delete group {', '.join(ids)}", Impact.DESTROYS):
         await removal.apply_group_deletion(session.target, plan)
@@ -279,7 +279,7 @@ async def remove_member(
             "exactly one of member names and --all is required", "Either name members, or pass --all."
         )
     plan = session.previewed(await removal.plan_member_removal(session.target, group, members or None))
-    ids = [each.member_id for each in plan.members]
+    ids = [member.member_id for member in plan.members]
     if session.proceeds(f"remove members of group {group}"):
         await removal.apply_member_removal(session.target, plan)
         session.done(f"removed {', '.join(ids)}")

@@ -70,17 +70,17 @@ def list_view(queues: Sequence[QueueDetails]) -> Iterator[Block]:
     """A row for each queue."""
     rows = (
         (
-            each.name,
-            count(each.workers),
-            sum_cell(each, each.depth),
-            oldest_cell(each),
-            sum_cell(each, each.in_flight),
-            sum_cell(each, each.redeliveries),
-            dead_letters_cell(each),
-            ",".join(each.topics) or None,
-            queue_note(each),
+            queue.name,
+            count(queue.workers),
+            sum_cell(queue, queue.depth),
+            oldest_cell(queue),
+            sum_cell(queue, queue.in_flight),
+            sum_cell(queue, queue.redeliveries),
+            dead_letters_cell(queue),
+            ",".join(queue.topics) or None,
+            queue_note(queue),
         )
-        for each in queues
+        for queue in queues
     )
     header = (
         "queue",
@@ -102,18 +102,18 @@ def queue_view(queue: QueueDetails) -> Iterator[Block]:
     yield Heading("Partitions")
     rows = (
         (
-            each.topic,
-            each.partition,
-            offset_cell(each.start_offset),
-            offset_cell(each.end_offset),
-            count(each.depth),
-            age(each.oldest_ms),
-            count(each.in_flight),
-            count(each.redeliveries),
-            count(each.workers),
-            Styled("stuck", "bold red") if each.stuck else None,
+            partition.topic,
+            partition.partition,
+            offset_cell(partition.start_offset),
+            offset_cell(partition.end_offset),
+            count(partition.depth),
+            age(partition.oldest_ms),
+            count(partition.in_flight),
+            count(partition.redeliveries),
+            count(partition.workers),
+            Styled("stuck", "bold red") if partition.stuck else None,
         )
-        for each in queue.partitions
+        for partition in queue.partitions
     )
     header = (
         "topic",
@@ -142,16 +142,16 @@ def depth_view(found: DepthList) -> Iterator[Block]:
     """A row for each topic of each queue."""
     rows = (
         (
-            each.queue,
-            each.topic,
-            count(each.waiting),
-            count(each.running),
-            count(each.scheduled),
-            count(each.due),
-            count(each.backlog),
-            oldest_cell(each),
+            topic.queue,
+            topic.topic,
+            count(topic.waiting),
+            count(topic.running),
+            count(topic.scheduled),
+            count(topic.due),
+            count(topic.backlog),
+            oldest_cell(topic),
         )
-        for each in found.topics
+        for topic in found.topics
     )
     header = ("queue", "topic", "waiting", "running", "scheduled", "due", "backlog", "oldest")
     yield Table(header, rows, Remark("no queues"), ("oldest", "due"))
@@ -162,14 +162,14 @@ def scheduled_view(tasks: Sequence[ScheduledTask], total: int) -> Iterator[Block
     now_ms = SystemClock().wall_ms()
     rows = (
         (
-            each.id,
-            format_time(each.due_ms),
-            format_age(each.due_ms - now_ms) if each.due_ms > now_ms else Styled("due", "yellow"),
-            each.topic,
-            each.priority or None,
-            each.name,
+            task.id,
+            format_time(task.due_ms),
+            format_age(task.due_ms - now_ms) if task.due_ms > now_ms else Styled("due", "yellow"),
+            task.topic,
+            task.priority or None,
+            task.name,
         )
-        for each in tasks
+        for task in tasks
     )
     table = Table(
         ("id", "time", "in", "topic", "priority", "task"), rows, Remark("no scheduled tasks"), ("time",)
@@ -199,7 +199,7 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
     if plan.opened_topic:
         yield f"{make} topic {plan.opened_topic} accept dead letters"
     if plan.starts:
-        tasks = counted(sum(each.lag for each in plan.starts), "task")
+        tasks = counted(sum(start.lag for start in plan.starts), "task")
         yield f"{create} queue {plan.name}, with {tasks} in {counted(len(plan.starts), 'partition')}"
 
 
@@ -208,14 +208,16 @@ def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:
     text = RecordLayout(None).value
     rows = (
         (
-            format_time(each.timestamp),
-            f"{each.topic}-{each.partition}@{each.offset}" if each.topic else None,
-            count(each.deliveries),
-            f"(replayed) {each.error or each.reason}" if each.replayed else each.error or each.reason,
-            text(each.key),
-            text(each.value),
+            format_time(letter.timestamp),
+            f"{letter.topic}-{letter.partition}@{letter.offset}" if letter.topic else None,
+            count(letter.deliveries),
+            f"(replayed) {letter.error or letter.reason}"
+            if letter.replayed
+            else letter.error or letter.reason,
+            text(letter.key),
+            text(letter.value),
         )
-        for each in page.letters
+        for letter in page.letters
     )
     header = ("time", "task", "deliveries", "reason", "key", "value")
     yield Table(header, rows, Remark("no dead letters"), ("time", "deliveries", "key"))

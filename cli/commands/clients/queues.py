@@ -59,7 +59,7 @@ class _Order(StrEnum):
 async def _names(session: Invocation) -> set[str]:
     found = await share_groups(session.target, lag=False)
     session.warn(*await hidden_groups(session.target), *found.gaps)
-    return {each.group_id for each in found.groups}
+    return {group.group_id for group in found.groups}
 
 
 _Queue = Annotated[
@@ -147,8 +147,8 @@ async def list_queues(
     queues = list(listed.queues)
     gaps = await hidden_groups(target) + listed.gaps
     if sort is not _Order.NAME:
-        queues.sort(key=lambda each: -((each.depth if sort is _Order.DEPTH else each.oldest_ms) or 0))
-    session.show(QueueList(tuple(queues), gaps), lambda: list_view(queues), (each.name for each in queues))
+        queues.sort(key=lambda queue: -((queue.depth if sort is _Order.DEPTH else queue.oldest_ms) or 0))
+    session.show(QueueList(tuple(queues), gaps), lambda: list_view(queues), (queue.name for queue in queues))
     session.warn(*gaps)
 
 
@@ -181,14 +181,14 @@ async def depth(
     """
     target = session.target
     groups = await share_groups(target, where=lambda name: fnmatchcase(name, pattern))
-    queues = [queue_of(each) for each in groups.groups]
+    queues = [queue_of(group) for group in groups.groups]
     known = await fetch_topics(target)
     found = await read_depths(target, DelayTopics(target), queues, known, only=topics or ())
     hidden = await hidden_groups(target) + await hidden_topics(target)
     found = depth_list(found.topics, (*hidden, *groups.gaps, *found.gaps))
-    session.show(found, lambda: depth_view(found), (each.topic for each in found.topics))
+    session.show(found, lambda: depth_view(found), (topic.topic for topic in found.topics))
     session.warn(*found.gaps)
-    names = (each.name for each in known if fnmatchcase(each.name, f"{pattern}.*"))
+    names = (topic.name for topic in known if fnmatchcase(topic.name, f"{pattern}.*"))
     unread = awaiting_workers(queues, scheduled.without_priorities(names, topics or ()))
     if unread and not found.gaps:
         more = f" and {counted(len(unread) - 1, 'other topic')}" if unread[1:] else ""
@@ -219,7 +219,7 @@ async def show_scheduled(
     choice = scheduled.TaskChoice(name=name)
     reader = DelayTopics(session.target, only=choice.takes)
     found = await scheduled.list_scheduled(reader, delayed, choice, limit)
-    session.show(found, lambda: scheduled_view(found.tasks, found.count), (each.id for each in found.tasks))
+    session.show(found, lambda: scheduled_view(found.tasks, found.count), (task.id for task in found.tasks))
     session.warn(*found.gaps)
 
 
@@ -267,7 +267,7 @@ async def cancel(
         plan = await scheduled.apply_cancellation(reader, target, plan)
         session.done(f"cancelled {counted(len(plan.tasks), 'scheduled task')}")
         session.warn(*plan.notes)
-    shown = (each.id for each in plan.tasks)
+    shown = (task.id for task in plan.tasks)
     session.show(plan, lambda: cancellation_view(plan, executed=not session.is_preview), shown)
 
 
@@ -359,7 +359,7 @@ async def show_dead_letters(
     """
     max_text = SCREEN_TEXT if session.output is OutputFormat.TABLE else None
     page = await dead_letters.latest_dead_letters(session.target, queue, last, max_text)
-    tasks = (f"{each.topic}-{each.partition}@{each.offset}" for each in page.letters)
+    tasks = (f"{letter.topic}-{letter.partition}@{letter.offset}" for letter in page.letters)
     session.show(page, lambda: dead_letters_view(page), tasks)
     session.warn(*page.notes)
 

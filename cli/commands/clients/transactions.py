@@ -33,7 +33,10 @@ noun = Noun()
 
 def _complete_ids(ctx: typer.Context) -> list[str]:
     async def names(target: Target) -> list[str]:
-        return [each.transactional_id for each in (await listing.list_transactions(target)).transactions]
+        return [
+            transaction.transactional_id
+            for transaction in (await listing.list_transactions(target)).transactions
+        ]
 
     return live_names(ctx, names)
 
@@ -41,7 +44,7 @@ def _complete_ids(ctx: typer.Context) -> list[str]:
 async def _open_ids(session: Invocation) -> set[str]:
     found = await listing.list_transactions(session.target, only_open=True)
     session.warn(*found.gaps)
-    return {each.transactional_id for each in found.transactions}
+    return {transaction.transactional_id for transaction in found.transactions}
 
 
 @noun.command("list", task="list the transactions", examples=["kraft transactions list --open"])
@@ -54,21 +57,21 @@ async def list_transactions(
     found = replace(found, gaps=await hidden_transactions(session.target) + found.gaps)
     rows = (
         (
-            each.transactional_id,
-            each.state,
-            each.producer_id,
-            _age(each.started_ms),
-            format_duration(each.timeout_ms),
-            partitions_cell(each.partitions),
+            transaction.transactional_id,
+            transaction.state,
+            transaction.producer_id,
+            _age(transaction.started_ms),
+            format_duration(transaction.timeout_ms),
+            partitions_cell(transaction.partitions),
         )
-        for each in found.transactions
+        for transaction in found.transactions
     )
     table = Table(
         ("transactional id", "state", "producer", "open for", "timeout", "partitions"),
         rows,
         Remark("no transactions"),
     )
-    session.show(found, lambda: [table], (each.transactional_id for each in found.transactions))
+    session.show(found, lambda: [table], (transaction.transactional_id for transaction in found.transactions))
     session.warn(*found.gaps)
 
 
@@ -118,7 +121,9 @@ async def hanging(
     if not topics:
         found = replace(found, gaps=await hidden_topics(session.target) + found.gaps)
     session.show(
-        found, lambda: _hanging_view(found), (f"{each.topic}-{each.partition}" for each in found.transactions)
+        found,
+        lambda: _hanging_view(found),
+        (f"{transaction.topic}-{transaction.partition}" for transaction in found.transactions),
     )
     session.warn(*found.gaps)
     if found.transactions:
@@ -204,8 +209,13 @@ def _fields(transaction: TransactionDetails) -> Fields:
 
 def _hanging_table(*transactions: PartitionTransaction) -> Table:
     rows = [
-        (*each.position, each.producer_id, each.producer_epoch, _age(each.last_write_ms))
-        for each in transactions
+        (
+            *transaction.position,
+            transaction.producer_id,
+            transaction.producer_epoch,
+            _age(transaction.last_write_ms),
+        )
+        for transaction in transactions
     ]
     header = ("topic", "partition", "start offset", "producer", "epoch", "idle for")
     return Table(header, rows, "no hanging transactions were found")
@@ -215,7 +225,7 @@ def _hanging_view(found: PartitionTransactions) -> Iterator[Block]:
     yield _hanging_table(*found.transactions)
     if found.transactions:
         yield Heading("Next step")
-    for topic, partition, offset in (each.position for each in found.transactions):
+    for topic, partition, offset in (transaction.position for transaction in found.transactions):
         yield f"kraft transactions abort --topic {topic} --partition {partition} --start-offset {offset}"
 
 

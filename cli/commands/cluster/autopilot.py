@@ -98,10 +98,10 @@ def _view(status: AutopilotStatus, limit: int | None) -> Iterator[Block]:
         yield from _moves(status.planned, limit)
     if status.waits or status.obstacles:
         yield Heading("Waiting")
-        yield from (*status.waits, *(each.text for each in status.obstacles))
+        yield from (*status.waits, *(obstacle.text for obstacle in status.obstacles))
     if status.history:
         yield Heading(f"Done by controller {status.controller_id}")
-        yield from (f"{format_time(each.time_ms)}  {each.text}" for each in status.history[:limit])
+        yield from (f"{format_time(event.time_ms)}  {event.text}" for event in status.history[:limit])
 
 
 def _row(node: PilotedNode) -> tuple[Cell, ...]:
@@ -125,14 +125,14 @@ def _moves(moves: Sequence[PilotedMove], limit: int | None) -> Iterator[Block]:
     if shown:
         rows = (
             (
-                each.topic,
-                each.partition,
-                ids(each.before),
-                ids(each.after),
-                size(each.to_copy - each.copied if each.is_size_known else None),
-                each.why,
+                move.topic,
+                move.partition,
+                ids(move.before),
+                ids(move.after),
+                size(move.to_copy - move.copied if move.is_size_known else None),
+                move.why,
             )
-            for each in shown
+            for move in shown
         )
         yield Table(("topic", "partition", "from", "to", "to copy", "why"), rows)
     if len(moves) > len(shown):

@@ -35,7 +35,7 @@ async def list_brokers(session: Invocation) -> None:
     session.show(
         {"brokers": overview.brokers},
         lambda: [broker_table(overview)],
-        [each.node_id for each in overview.brokers],
+        [broker.node_id for broker in overview.brokers],
     )
     session.warn(*overview.hidden)
 
@@ -90,7 +90,7 @@ async def drain(
 
 async def _preview_drain(session: Invocation, broker: int) -> None:
     status = await describe_autopilot(session.target)
-    if all(each.node_id != broker for each in status.nodes):
+    if all(broker_status.node_id != broker for broker_status in status.nodes):
         raise not_found("broker", str(broker), ())
     node = node_of(status, broker)
     line = f"Broker {broker} is {node.state}, and has {counted(node.replicas, 'replica')}."

@@ -52,7 +52,7 @@ async def cluster(
     Exit status: 0 healthy, 1 no broker responds, 3 degraded or not fully checked, 4 partly unavailable.
     """
     overview = await describe_cluster(session.target, timeout)
-    session.show(overview, lambda: cluster_view(overview), [each.node_id for each in overview.nodes])
+    session.show(overview, lambda: cluster_view(overview), [node.node_id for node in overview.nodes])
     session.warn(*overview.hidden, *overview.gaps)
     return max(STATUSES[overview.health], DEGRADED if overview.gaps else 0)
 
@@ -103,34 +103,36 @@ def node_state_cell(node: NodeOverview, usual: str = "") -> Styled:
 
 
 def _lagging_view(lagging: Sequence[LaggingPartition]) -> Iterator[Block]:
-    internal = Counter(each.topic for each in lagging if each.internal)
+    internal = Counter(partition.topic for partition in lagging if partition.internal)
     folded = {topic: count for topic, count in internal.items() if count > _MAX_INTERNAL_ROWS}
-    listed = [each for each in lagging if each.topic not in folded]
+    listed = [partition for partition in lagging if partition.topic not in folded]
     shown = listed if len(listed) <= _MAX_ROWS else worst_first(listed)[:_MAX_ROWS]
     if shown:
         header = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
-        yield Table(header, [_partition_row(each) for each in shown])
+        yield Table(header, [_partition_row(partition) for partition in shown])
     if rest := len(listed) - len(shown):
         yield f"and {rest:,} more: see `kraft topics list --under-replicated`, or add `--output json`"
     for topic, count in folded.items():
-        offline = sum(each.topic == topic and each.state == "offline" for each in lagging)
+        offline = sum(partition.topic == topic and partition.state == "offline" for partition in lagging)
         yield f"{topic}: {count:,} partitions affected, {offline:,} of them offline"
 
 
 def broker_table(overview: ClusterOverview) -> Table:
     """A row for each broker."""
     quorum = overview.quorum
-    lags = {each.node_id: each.lag for each in (*quorum.voters, *quorum.observers)} if quorum else {}
+    lags = {node.node_id: node.lag for node in (*quorum.voters, *quorum.observers)} if quorum else {}
     rows: list[list[Cell]] = []
-    has_machines = any(each.machine is not None for each in overview.brokers)
-    for each in overview.brokers:
-        machine = [each.node_id if each.machine is None else each.machine] if has_machines else []
-        counts = (each.leaders, each.preferred, each.replicas, each.in_sync)
+    has_machines = any(broker.machine is not None for broker in overview.brokers)
+    for broker in overview.brokers:
+        machine = [broker.node_id if broker.machine is None else broker.machine] if has_machines else []
+        counts = (broker.leaders, broker.preferred, broker.replicas, broker.in_sync)
         known = [None if overview.partitions is None else count for count in counts]
         if overview.outdated:
             known[-1] = None
-        lag = lags.get(each.node_id) if each.state == "up" else None
-        rows.append([each.node_id, node_state_cell(each), each.address, *machine, each.rack, *known, lag])
+        lag = lags.get(broker.node_id) if broker.state == "up" else None
+        rows.append(
+            [broker.node_id, node_state_cell(broker), broker.address, *machine, broker.rack, *known, lag]
+        )
     places = ("address", *(["machine"] if has_machines else []), "rack")
     header = ("broker", "state", *places, "leads", "preferred", "replicas", "in sync", "behind")
     return _node_table(overview, header, rows)
@@ -138,7 +140,7 @@ def broker_table(overview: ClusterOverview) -> Table:
 
 def _node_table(overview: ClusterOverview, header: Sequence[str], rows: Iterable[Sequence[Cell]]) -> Table:
     """A table whose rows start with a node id. The version is the last column, if any node states one."""
-    versions = {str(each.node_id): each.version for each in overview.nodes if each.version}
+    versions = {str(node.node_id): node.version for node in overview.nodes if node.version}
     optional = ("preferred", "behind", "rack", "version")
     if not versions:
         return Table(header, rows, optional=optional)
@@ -157,12 +159,19 @@ def _controller_rows(quorum: QuorumOverview) -> Iterator[tuple[Cell, ...]]:
             yield voter.node_id, Styled("down", "bold red"), None, None, None
         else:
             yield voter.node_id, "voter", None, voter.log_end_offset, voter.lag
-    for each in quorum.observers:
-        if each.state == "learner":
-            yield each.node_id, "learner", None, each.log_end_offset, each.lag
+    for observer in quorum.observers:
+        if observer.state == "learner":
+            yield observer.node_id, "learner", None, observer.log_end_offset, observer.lag
 
 
-def _partition_row(each: LaggingPartition) -> tuple[Cell, ...]:
-    leader = Styled("none", "bold red") if each.leader < 0 else each.leader
-    in_sync = ids(each.isr, "yellow" if len(each.isr) < len(each.replicas) else "")
-    return each.topic, each.partition, leader, each.leader_epoch, ids(each.replicas), in_sync
+def _partition_row(partition: LaggingPartition) -> tuple[Cell, ...]:
+    leader = Styled("none", "bold red") if partition.leader < 0 else partition.leader
+    in_sync = ids(partition.isr, "yellow" if len(partition.isr) < len(partition.replicas) else "")
+    return (
+        partition.topic,
+        partition.partition,
+        leader,
+        partition.leader_epoch,
+        ids(partition.replicas),
+        in_sync,
+    )

@@ -17,11 +17,11 @@ def config_table(configs: Iterable[DescribedConfig]) -> Table:
     """A row for each key. Values come last, because a value may be very long."""
     rows = (
         (
-            each.key,
-            Styled(each.source, "dim" if each.is_default else ""),
-            _value(each.key, each.value, each.sensitive),
+            config.key,
+            Styled(config.source, "dim" if config.is_default else ""),
+            _value(config.key, config.value, config.sensitive),
         )
-        for each in configs
+        for config in configs
     )
     return Table(("key", "source", "value"), rows, "No settings. Add --all to see the defaults.")
 
@@ -33,34 +33,36 @@ def configs_view(found: ConfigList) -> Iterator[Block]:
     for resource in found.resources:
         yield Heading(found.scope.label(resource.name))
         yield config_table(resource.configs)
-        for each in resource.configs:
-            if each.documentation:
-                yield Heading(each.key + (" (read-only)" if each.read_only else ""))
-                yield " ".join(each.documentation.split())
+        for config in resource.configs:
+            if config.documentation:
+                yield Heading(config.key + (" (read-only)" if config.read_only else ""))
+                yield " ".join(config.documentation.split())
 
 
 def comparison_table(comparison: ConfigComparison) -> Table:
     """A row for each value of each key, and for a default that no resource has."""
     rows: list[tuple[Cell, ...]] = []
-    for each in comparison.differences:
-        key = Styled(each.key, "yellow" if len(each.variants) > 1 and not each.is_identity else "")
-        for variant in each.variants:
-            value = _value(each.key, variant.value, each.sensitive)
+    for difference in comparison.differences:
+        key = Styled(
+            difference.key, "yellow" if len(difference.variants) > 1 and not difference.is_identity else ""
+        )
+        for variant in difference.variants:
+            value = _value(difference.key, variant.value, difference.sensitive)
             if variant.is_default:
                 value = Styled(f"{value.text}, the default", "dim")
             if len(comparison.names) > 1 and len(variant.names) == len(comparison.names):
                 holders: Sequence[str] = ["(all)"]
-            elif variant is each.variants[0] and len(variant.names) > _LISTED_HOLDERS:
+            elif variant is difference.variants[0] and len(variant.names) > _LISTED_HOLDERS:
                 holders = [f"({len(variant.names):,} others)"]
             else:
                 holders = variant.names
             rows += ((key, holder or None, value) for holder in holders)
-        if each.default and not any(variant.is_default for variant in each.variants):
+        if difference.default and not any(variant.is_default for variant in difference.variants):
             rows.append(
                 (
-                    Styled(each.key, "dim"),
+                    Styled(difference.key, "dim"),
                     Styled("(default)", "dim"),
-                    Styled(_value(each.key, each.default).text, "dim"),
+                    Styled(_value(difference.key, difference.default).text, "dim"),
                 )
             )
     return Table(("key", comparison.scope.value, "value"), rows, "No differences.")
@@ -70,14 +72,14 @@ def change_table(plan: ConfigPlan) -> Table:
     """A row for each changed key."""
     rows = (
         (
-            plan.scope.label(each.name),
-            each.key,
-            _value(each.key, each.before, each.sensitive),
+            plan.scope.label(change.name),
+            change.key,
+            _value(change.key, change.before, change.sensitive),
             Styled("(inherited)", "dim")
-            if each.after is None
-            else _value(each.key, each.after, each.sensitive),
+            if change.after is None
+            else _value(change.key, change.after, change.sensitive),
         )
-        for each in plan.changes
+        for change in plan.changes
     )
     return Table(("resource", "key", "before", "after"), rows)
 

@@ -98,11 +98,13 @@ async def get(
     if found.resources and scope is not ConfigScope.CLUSTER:  # the cluster lists only the keys that are set
         require_keys(scope, keys or (), found.resources[0].values())
     resources = tuple(
-        replace(each, configs=tuple(filter(is_wanted, each.configs))) for each in found.resources
+        replace(resource, configs=tuple(filter(is_wanted, resource.configs))) for resource in found.resources
     )
     shown = replace(found, resources=resources)
     session.show(
-        shown, lambda: configs_view(shown), sorted({key for each in resources for key in each.values()})
+        shown,
+        lambda: configs_view(shown),
+        sorted({key for resource in resources for key in resource.values()}),
     )
     session.warn(*found.gaps)
 
@@ -184,9 +186,15 @@ async def diff(
         session.target, *_to_read(_chosen(topics, brokers, cluster, groups, subscriptions), every)
     )
     if len(found.names) > 1 and not all_keys:
-        between = (each for each in found.differences if len(each.variants) > 1 and not each.is_identity)
+        between = (
+            difference
+            for difference in found.differences
+            if len(difference.variants) > 1 and not difference.is_identity
+        )
         found = replace(found, differences=tuple(between))
-    session.show(found, lambda: [comparison_table(found)], [each.key for each in found.differences])
+    session.show(
+        found, lambda: [comparison_table(found)], [difference.key for difference in found.differences]
+    )
     session.warn(*found.gaps)
 
 
@@ -223,7 +231,7 @@ def _chosen(
 ) -> list[_Choice]:
     given = {
         ConfigScope.TOPIC: topics,
-        ConfigScope.BROKER: [str(each) for each in brokers or ()],
+        ConfigScope.BROKER: [str(broker) for broker in brokers or ()],
         ConfigScope.CLUSTER: [""] if cluster else None,
         ConfigScope.GROUP: groups,
         ConfigScope.CLIENT_METRICS: subscriptions,
@@ -244,10 +252,10 @@ def _to_read(choices: list[_Choice], every: ConfigScope | None) -> _Choice:
 
 
 async def _change(session: Invocation, plan: ConfigPlan) -> None:
-    resources = ", ".join(dict.fromkeys(plan.scope.label(each.name) for each in plan.changes))
+    resources = ", ".join(dict.fromkeys(plan.scope.label(change.name) for change in plan.changes))
     session.warn(*plan.warnings)
     if plan.scope is ConfigScope.TOPIC:
-        changes = [(each.name, each.key, each.after) for each in plan.changes]
+        changes = [(change.name, change.key, change.after) for change in plan.changes]
         session.warn(*await undone_configs(session.target, changes))
     for change in plan.changes:
         if change.key == _BUCKET_URL and change.after != change.before:
@@ -258,11 +266,11 @@ async def _change(session: Invocation, plan: ConfigPlan) -> None:
     if session.proceeds(f"change the configs of {resources}", impact):
         await apply_config_change(session.target, plan)
         session.done(f"changed the configs of {resources}")
-        for each in plan.changes:
-            if each.key == _BUCKET_URL and each.after:
+        for change in plan.changes:
+            if change.key == _BUCKET_URL and change.after:
                 from cli.commands.backups.new_url import doubts_about
 
-                session.warn(*await doubts_about(session.target, each.after))
+                session.warn(*await doubts_about(session.target, change.after))
     session.show(
-        plan.redacted(), lambda: [change_table(plan)], dict.fromkeys(each.key for each in plan.changes)
+        plan.redacted(), lambda: [change_table(plan)], dict.fromkeys(change.key for change in plan.changes)
     )

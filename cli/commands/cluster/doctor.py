@@ -67,9 +67,9 @@ async def doctor(
         max_lag, max_disk, *map(parse_duration_ms, (transaction_age, observe, min_validity, stuck_after))
     )
     report = await examine_cluster(session.target, limits)
-    session.show(report, lambda: _view(report), dict.fromkeys(each.rule for each in report.findings))
+    session.show(report, lambda: _view(report), dict.fromkeys(finding.rule for finding in report.findings))
     session.warn(*(f"a check is incomplete: {gap}" for gap in report.gaps))
-    severities = {each.severity for each in report.findings}
+    severities = {finding.severity for finding in report.findings}
     if "critical" in severities:
         return UNAVAILABLE
     is_degraded = "warning" in severities or any(map(is_failure, report.gaps))
@@ -78,20 +78,20 @@ async def doctor(
 
 def _view(report: DoctorReport) -> Iterator[Block]:
     indent = " " * 10
-    for each in report.findings:
+    for finding in report.findings:
         yield [
-            Styled(each.severity.ljust(len(indent)), f"bold {SEVERITY_COLOURS[each.severity]}"),
-            Styled(each.summary, "bold"),
+            Styled(finding.severity.ljust(len(indent)), f"bold {SEVERITY_COLOURS[finding.severity]}"),
+            Styled(finding.summary, "bold"),
         ]
-        if each.subjects:
-            rest = len(each.subjects) - _SHOWN_SUBJECTS
-            shown = [*each.subjects[:_SHOWN_SUBJECTS], *([f"and {rest:,} more"] if rest > 0 else [])]
+        if finding.subjects:
+            rest = len(finding.subjects) - _SHOWN_SUBJECTS
+            shown = [*finding.subjects[:_SHOWN_SUBJECTS], *([f"and {rest:,} more"] if rest > 0 else [])]
             are_sentences = any(
                 ". " in subject or len(subject.split()) > _LONGEST_PHRASE for subject in shown
             )
             yield from (indent + line for line in (shown if are_sentences else [", ".join(shown)]))
-        yield indent + each.advice
-        yield [Styled(f"{indent}$ ", "dim"), Styled(each.command, "green")]
+        yield indent + finding.advice
+        yield [Styled(f"{indent}$ ", "dim"), Styled(finding.command, "green")]
         yield ""
     if report.findings:
         checks = len(report.checked) + len(report.incomplete)

@@ -64,20 +64,22 @@ async def elect(
         plan = await apply_elections(session.target, plan)
         session.done(f"elected {counted(len(plan.possible), 'leader')}")
     session.show(
-        plan, lambda: [_table(plan, execute)], [f"{each.topic}-{each.partition}" for each in plan.possible]
+        plan,
+        lambda: [_table(plan, execute)],
+        [f"{election.topic}-{election.partition}" for election in plan.possible],
     )
     if execute and (failed := len(plan.elections) - len(plan.possible)):
         advice = "See `kraft doctor`."
-        if any(each.obstacle == NONE_ALIVE for each in plan.elections):
+        if any(election.obstacle == NONE_ALIVE for election in plan.elections):
             advice = f"Start a broker of each partition. {restart_empty_advice('BROKER')}"
         raise OperationError(FailureKind.CONFLICT, f"{counted(failed, 'election')} failed", advice)
 
 
 def _table(plan: ElectionPlan, is_done: bool) -> Table:
     rows: list[list[Cell]] = []
-    for each in plan.elections:
-        state = Styled(each.obstacle, "red") if each.obstacle else "elected" if is_done else "ready"
-        leaders = [None if leader < 0 else leader for leader in (each.before, each.after)]
-        rows.append([each.topic, each.partition, *leaders, state])
+    for election in plan.elections:
+        state = Styled(election.obstacle, "red") if election.obstacle else "elected" if is_done else "ready"
+        leaders = [None if leader < 0 else leader for leader in (election.before, election.after)]
+        rows.append([election.topic, election.partition, *leaders, state])
     empty = f"Every partition has {'a' if plan.unclean else 'its preferred'} leader."
     return Table(("topic", "partition", "old leader", "new leader", "state"), rows, empty)

@@ -36,9 +36,12 @@ noun = Noun()
 async def list_levels(session: Invocation) -> None:
     """List each feature's level, and the levels that the brokers support."""
     found = await list_features(session.target)
-    rows = [(each.name, each.level, f"{each.min_level} to {each.max_level}") for each in found.features]
+    rows = [
+        (feature.name, feature.level, f"{feature.min_level} to {feature.max_level}")
+        for feature in found.features
+    ]
     table = Table(("feature", "level", "supported"), rows, "The cluster has no features.")
-    session.show(found, lambda: [table], [each.name for each in found.features])
+    session.show(found, lambda: [table], [feature.name for feature in found.features])
     session.warn(*found.gaps)
 
 
@@ -141,16 +144,16 @@ async def _carry_out(
     session: Invocation, plans: Sequence[FeaturePlan], result: object, *, unsafe: bool = False
 ) -> None:
     """Preview or apply the plans. `result` is their form in JSON."""
-    action = "set " + ", ".join(f"{each.name} to level {each.after}" for each in plans)
-    final = [each for each in plans if each.name in _FINAL_UPGRADES]
+    action = "set " + ", ".join(f"{plan.name} to level {plan.after}" for plan in plans)
+    final = [plan for plan in plans if plan.name in _FINAL_UPGRADES]
     impact = Impact.DESTROYS if final or unsafe else Impact.ALTERS
     if session.is_preview or session.asks(impact):
         session.warn(
-            *(f"{each.name} {each.after} cannot be undone. {_FINAL_UPGRADES[each.name]}" for each in final)
+            *(f"{plan.name} {plan.after} cannot be undone. {_FINAL_UPGRADES[plan.name]}" for plan in final)
         )
     session.warn(*(_describe_rise(plan.rising_topics) for plan in plans if plan.rising_topics))
     if session.proceeds(action, impact):
         await apply_feature_change(session.target, *plans)
         session.done(action)
-    rows = [(each.name, each.before, each.after) for each in plans]
-    session.show(result, lambda: [Table(("feature", "before", "after"), rows)], [each.name for each in plans])
+    rows = [(plan.name, plan.before, plan.after) for plan in plans]
+    session.show(result, lambda: [Table(("feature", "before", "after"), rows)], [plan.name for plan in plans])

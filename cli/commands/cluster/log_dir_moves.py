@@ -16,9 +16,9 @@ from kraft.admin.operations.units import format_size
 
 def show_moves(session: Invocation, plan: DirectoryMoves, empty: str) -> None:
     """Print a row for each move."""
-    rows = [(each.topic, each.partition, size(each.size), each.source, each.target) for each in plan.moves]
+    rows = [(move.topic, move.partition, size(move.size), move.source, move.target) for move in plan.moves]
     table = Table(("topic", "partition", "size", "from", "to"), rows, empty)
-    session.show(plan, lambda: [table], [f"{each.topic}-{each.partition}" for each in plan.moves])
+    session.show(plan, lambda: [table], [f"{move.topic}-{move.partition}" for move in plan.moves])
 
 
 async def execute_moves(session: Invocation, plan: DirectoryMoves, rate: int | None, *, wait: bool) -> None:
@@ -34,7 +34,7 @@ async def execute_moves(session: Invocation, plan: DirectoryMoves, rate: int | N
         else f"unset --broker {plan.broker} {MOVE_RATE}"
     )
     lasting = f"; afterwards `kraft configs {undo}` ends the throttle" if rate else ""
-    total = sum(each.size for each in plan.moves)
+    total = sum(move.size for move in plan.moves)
     try:
         await start_directory_moves(target, plan)
         session.done(f"began to move {subject}{lasting}", key="move")

@@ -63,12 +63,12 @@ async def log_dirs(
     session.show(
         found,
         lambda: [table(found.directories)],
-        [f"{each.broker}:{each.path}" for each in found.directories],
+        [f"{directory.broker}:{directory.path}" for directory in found.directories],
     )
     session.warn(*found.gaps)
-    if any(each.is_full for each in found.directories):
+    if any(directory.is_full for directory in found.directories):
         session.note("A full directory rejects writes. Delete or truncate topics, or add space.")
-    if any(each.strays for each in found.directories):
+    if any(directory.strays for directory in found.directories):
         session.note("No replica uses the stray logs. See `kraft log-dirs remove-strays`.")
 
 
@@ -89,23 +89,23 @@ async def remove_stray_logs(
     found = session.previewed(await plan_stray_removal(session.target, brokers or (), topics or ()))
     if found.strays and session.proceeds(f"remove {_amount(found.strays)} permanently", Impact.DESTROYS):
         removed: list[StrayReplica] = []
-        for broker in sorted({each.broker for each in found.strays}):
+        for broker in sorted({stray.broker for stray in found.strays}):
             removed += await remove_strays(session.target, broker, found.strays)
             session.done(f"removed the stray logs of broker {broker}")
         found = StrayList(tuple(removed), found.gaps)
     rows = (
-        (each.broker, each.topic, each.partition, size(each.size), each.reason, each.path)
-        for each in found.strays
+        (stray.broker, stray.topic, stray.partition, size(stray.size), stray.reason, stray.path)
+        for stray in found.strays
     )
     table = Table(("broker", "topic", "partition", "size", "reason", "path"), rows, "No stray logs.")
-    session.show(found, lambda: [table], [f"{each.broker}:{each.path}" for each in found.strays])
+    session.show(found, lambda: [table], [f"{stray.broker}:{stray.path}" for stray in found.strays])
     session.warn(*found.gaps)
     if found.strays and not session.is_preview:
         session.note(f"Removed {_amount(found.strays)}.")
 
 
 def _amount(strays: Sequence[StrayReplica]) -> str:
-    return f"{counted(len(strays), 'stray log')} ({format_size(sum(each.size for each in strays))})"
+    return f"{counted(len(strays), 'stray log')} ({format_size(sum(stray.size for stray in strays))})"
 
 
 @noun.command(
@@ -202,29 +202,29 @@ async def _change_cordons(
     if not session.proceeds(f"{'cordon' if is_cordoned else 'uncordon'} {chosen} of broker {broker}"):
         return
     directories = await change_cordons(session.target, broker, paths, cordon=is_cordoned)
-    names = [f"{each.broker}:{each.path}" for each in directories if each.is_cordoned]
+    names = [f"{directory.broker}:{directory.path}" for directory in directories if directory.is_cordoned]
     session.show(DirectoryList(directories), lambda: [directory_table(directories)], names)
 
 
 def directory_table(directories: Sequence[BrokerDirectory]) -> Table:
     """A row for each directory. Stray logs get a column if there are any."""
-    has_strays = any(each.strays for each in directories)
+    has_strays = any(directory.strays for directory in directories)
     rows = (
         (
-            each.broker,
-            _state(each),
-            None if each.error else count(len(each.replicas)),
-            None if each.error else size(each.size),
+            directory.broker,
+            _state(directory),
+            None if directory.error else count(len(directory.replicas)),
+            None if directory.error else size(directory.size),
             *(
-                [f"{each.strays} ({format_size(each.stray_size)})" if each.strays else None]
+                [f"{directory.strays} ({format_size(directory.stray_size)})" if directory.strays else None]
                 if has_strays
                 else []
             ),
-            size(each.free),
-            None if each.used_share is None else Styled(f"{each.used_share:.0%}", is_quantity=True),
-            each.path,
+            size(directory.free),
+            None if directory.used_share is None else Styled(f"{directory.used_share:.0%}", is_quantity=True),
+            directory.path,
         )
-        for each in directories
+        for directory in directories
     )
     strays = ["strays"] if has_strays else []
     return Table(("broker", "state", "replicas", "size", *strays, "disk free", "disk used", "path"), rows)
@@ -238,16 +238,16 @@ def _state(directory: BrokerDirectory) -> Styled | str:
 
 def _replica_table(directories: Iterable[BrokerDirectory]) -> Table:
     stored = sorted(
-        ((each, home) for home in directories for each in home.replicas), key=lambda pair: -pair[0].size
+        ((replica, home) for home in directories for replica in home.replicas), key=lambda pair: -pair[0].size
     )
     rows = (
         (
-            each.topic,
-            each.partition,
+            replica.topic,
+            replica.partition,
             home.broker,
-            size(each.size),
-            home.path + (" (future)" if each.is_future else ""),
+            size(replica.size),
+            home.path + (" (future)" if replica.is_future else ""),
         )
-        for each, home in stored
+        for replica, home in stored
     )
     return Table(("topic", "partition", "broker", "size", "path"), rows, "No replicas.")

@@ -28,8 +28,8 @@ async def quorum(session: Invocation) -> int:
     A learner is a controller without a vote, and an observer is a broker. Exit status 3 if a voter is down.
     """
     state = await describe_quorum(session.target)
-    session.show(state, lambda: _view(state), [each.node_id for each in state.voters])
-    return DEGRADED if any(each.state == "down" for each in state.voters) else 0
+    session.show(state, lambda: _view(state), [voter.node_id for voter in state.voters])
+    return DEGRADED if any(voter.state == "down" for voter in state.voters) else 0
 
 
 @noun.command(
@@ -75,7 +75,7 @@ async def remove(session: Invocation, controller: ControllerId) -> None:
 
 
 def _report(session: Invocation, state: QuorumOverview, change: str) -> None:
-    voters = [each.node_id for each in state.voters]
+    voters = [voter.node_id for voter in state.voters]
     line = f"{change}. Voters: {', '.join(map(str, voters))}; {state.spare_voters or 'none'} may fail."
     session.show(state, lambda: [line], voters)
 
@@ -90,9 +90,13 @@ def _view(state: QuorumOverview) -> Iterator[Block]:
         }
     )
     yield ""
-    voters = {each.node_id for each in state.voters}
-    learners = [each for each in state.observers if each.state == "learner"]
-    brokers = [each for each in state.observers if each.state != "learner" and each.node_id not in voters]
+    voters = {voter.node_id for voter in state.voters}
+    learners = [observer for observer in state.observers if observer.state == "learner"]
+    brokers = [
+        observer
+        for observer in state.observers
+        if observer.state != "learner" and observer.node_id not in voters
+    ]
     columns = ("node", "state", "log end", "behind", "last fetch", "address")
     yield Table(columns, map(_row, (*state.voters, *learners, *brokers)))
 

@@ -102,7 +102,7 @@ async def plan_moves(
     if not topics:
         session.warn(*await hidden_topics(session.target))
     if (seen := session.previewed(plan)) is not plan:
-        plan = await plan_replicas(session.target, {each.key: each.after for each in seen.moves})
+        plan = await plan_replicas(session.target, {move.key: move.after for move in seen.moves})
     if save is not None:
         _write(save, _document(plan))
     await _show(session, plan, rate)
@@ -160,7 +160,7 @@ async def apply(
         session.note(f"Broker {broker} will keep {counted(len(keys), 'replica')} in {path}.")
     may_move = bool(plan.moves) and _may_move(session, plan.moves)
     if rollback is not None and not session.is_preview:
-        _write(rollback, plan_file({each.key: each.before for each in plan.moves}))
+        _write(rollback, plan_file({move.key: move.before for move in plan.moves}))
     if may_move:
         await execute_moves(session, plan.moves, rate, wait=not no_wait, elect=elect)
         within_brokers = await plan_homes(session.target, wanted.homes)
@@ -264,7 +264,7 @@ async def _finish(
     elect: bool = False,
 ) -> None:
     """Wait for the moves, then unthrottle the `throttled` topics. An empty sequence stands for all topics."""
-    with session.progress("copying", sum(each.to_copy for each in moves), unit="bytes") as bar:
+    with session.progress("copying", sum(move.to_copy for move in moves), unit="bytes") as bar:
         missed = await follow_moves(session.target, moves, bar.update)
     if throttled is not None:
         await _release(session, throttled)
@@ -280,10 +280,12 @@ async def _finish(
 async def _hand_over(session: Invocation, moves: Sequence[PartitionMove], *, elect: bool) -> None:
     """Elect the preferred leaders of the moved partitions, or name the command for that."""
     possible = (await plan_elections(session.target, topics_of(moves))).possible
-    moved = {each.key for each in moves}
+    moved = {move.key for move in moves}
     if not elect and possible:
         session.note("`kraft elect --execute` elects the partitions' new preferred leaders.")
-    elif elections := tuple(each for each in possible if (each.topic, each.partition) in moved):
+    elif elections := tuple(
+        election for election in possible if (election.topic, election.partition) in moved
+    ):
         elected = (await apply_elections(session.target, ElectionPlan(False, elections))).possible
         session.note(f"Elected {len(elected)} of {counted(len(elections), 'preferred leader')}.")
 
@@ -302,7 +304,7 @@ async def _release(session: Invocation, topics: Sequence[str]) -> None:
 
 
 def _document(plan: ReassignmentPlan) -> PlanFile:
-    return plan_file({each.key: each.after for each in plan.moves})
+    return plan_file({move.key: move.after for move in plan.moves})
 
 
 async def _show(session: Invocation, plan: ReassignmentPlan, rate: int | None) -> None:

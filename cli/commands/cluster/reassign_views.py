@@ -14,23 +14,23 @@ def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
     """The moves, their effect on each broker, and their cost."""
     if plan.moves:
         moves = (
-            (*each.key, ids(each.before), ids(each.after), _known(each, each.to_copy)) for each in plan.moves
+            (*move.key, ids(move.before), ids(move.after), _known(move, move.to_copy)) for move in plan.moves
         )
         yield from (Table(("topic", "partition", "from", "to", "to copy"), moves), "")
     shares = (
         (
-            each.broker,
-            each.rack,
-            _change(*each.replicas),
-            _change(*each.preferred),
-            _change(*map(format_size, each.size)),
+            broker.broker,
+            broker.rack,
+            _change(*broker.replicas),
+            _change(*broker.preferred),
+            _change(*map(format_size, broker.size)),
         )
-        for each in plan.brokers
+        for broker in plan.brokers
     )
     yield from (Table(("broker", "rack", "replicas", "preferred", "size"), shares), "")
     if plan.moves:
-        copies = counted(sum(len(each.adding) for each in plan.moves), "new replica")
-        total = format_size(sum(each.to_copy for each in plan.moves))
+        copies = counted(sum(len(move.adding) for move in plan.moves), "new replica")
+        total = format_size(sum(move.to_copy for move in plan.moves))
         if not all(move.is_size_known for move in plan.moves):
             total = f"at least {total}"
         yield f"{counted(len(plan.moves), 'partition')} to change: {copies}, {total} to copy."
@@ -41,8 +41,8 @@ def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
 def status_view(moves: Sequence[PartitionMove], throttles: ActiveThrottles) -> Iterator[Block]:
     """The progress of each move, and the throttles."""
     rows = (
-        (*each.key, ids(each.before), ids(each.after), _known(each, each.copied), _known(each, each.to_copy))
-        for each in moves
+        (*move.key, ids(move.before), ids(move.after), _known(move, move.copied), _known(move, move.to_copy))
+        for move in moves
     )
     yield Table(("topic", "partition", "from", "to", "copied", "of"), rows, "No reassignment is in progress.")
     if throttles.topics or throttles.rates:
@@ -60,7 +60,7 @@ def _known(move: PartitionMove, byte_count: int) -> Cell:
 
 def move_names(moves: Iterable[PartitionMove]) -> list[str]:
     """The lines of `--output name`."""
-    return [f"{each.topic}-{each.partition}" for each in moves]
+    return [f"{move.topic}-{move.partition}" for move in moves]
 
 
 def _change(before: object, after: object) -> Styled:

@@ -66,34 +66,40 @@ def _view(report: BenchReport) -> Iterator[Block]:
         [
             (
                 name,
-                count(each.records_per_second),
-                size(each.bytes_per_second),
-                _quantity(f"{each.client_cpu:.0%}"),
+                count(rate.records_per_second),
+                size(rate.bytes_per_second),
+                _quantity(f"{rate.client_cpu:.0%}"),
             )
-            for name, each in rates.items()
+            for name, rate in rates.items()
         ],
     )
-    if any(each.client_cpu > _BUSY_CLIENT for each in rates.values()):
+    if any(rate.client_cpu > _BUSY_CLIENT for rate in rates.values()):
         yield Styled("This client's CPU was a limit. Run several at once for more load.", "yellow")
     yield Heading("Latency of single records, in ms")
     yield Table(
         ("", "p50", "p90", "p99", "max"),
         [
-            (name, *(_quantity(f"{ms:,.2f}") for ms in (each.p50_ms, each.p90_ms, each.p99_ms, each.max_ms)))
-            for name, each in (("acknowledged", report.acknowledged), ("end to end", report.end_to_end))
+            (
+                name,
+                *(
+                    _quantity(f"{ms:,.2f}")
+                    for ms in (latency.p50_ms, latency.p90_ms, latency.p99_ms, latency.max_ms)
+                ),
+            )
+            for name, latency in (("acknowledged", report.acknowledged), ("end to end", report.end_to_end))
         ],
     )
     yield Heading("End to end")
     buckets = report.end_to_end.histogram
-    most = max(each.count for each in buckets)
+    most = max(bucket.count for bucket in buckets)
     yield Table(
         ("up to ms", "records", ""),
         [
             (
-                _quantity(f"{each.up_to_ms:g}"),
-                count(each.count),
-                Styled("█" * math.ceil(_BAR_WIDTH * each.count / most), "cyan"),
+                _quantity(f"{bucket.up_to_ms:g}"),
+                count(bucket.count),
+                Styled("█" * math.ceil(_BAR_WIDTH * bucket.count / most), "cyan"),
             )
-            for each in buckets
+            for bucket in buckets
         ],
     )

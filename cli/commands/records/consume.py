@@ -191,7 +191,7 @@ async def _consume(
     output = style.chosen_output(terminal, query)
     if is_screen and output is RecordOutput.TABLE and not style.pretty:
         query = replace(query, max_text=SCREEN_TEXT)
-    scan = await _prepare(session, [replace(query, topic=each) for each in topics], group, peek)
+    scan = await _prepare(session, [replace(query, topic=topic) for topic in topics], group, peek)
     session.warn(*scan.notes)
     form = OutputFormat(output) if output and output is not RecordOutput.CSV else None
     layout = RecordLayout(form, terminal.is_styled and is_screen, style.pretty, len(topics) > 1)
@@ -200,7 +200,11 @@ async def _consume(
     )
     if output is None:
         formats = {"key": query.key_decoding.format, "value": query.value_decoding.format}
-        raw = [part for part, each in formats.items() if each is ValueFormat.RAW and not is_screen]
+        raw = [
+            part
+            for part, value_format in formats.items()
+            if value_format is ValueFormat.RAW and not is_screen
+        ]
         printer = DataPrinter(layout, style.template, raw, session.warn)
     if file is None:
         await _print(session, scan, printer, is_filtered=query.filter != RecordFilter())
@@ -234,7 +238,7 @@ async def _steps(session: Invocation, scan: TopicsScan) -> AsyncGenerator[list[R
     warned: tuple[str, ...] = ()
     async with aclosing(scan.records()) as steps:
         async for records in steps:
-            session.warn(*(each for each in scan.warnings if each not in warned))
+            session.warn(*(warning for warning in scan.warnings if warning not in warned))
             warned = scan.warnings
             yield records
             if records and scan.group:

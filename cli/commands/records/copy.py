@@ -204,9 +204,9 @@ async def _translate(session: Invocation, receiver: Invocation, queries: Queries
         raise invalid("--translate takes one topic", "Name the topic.")
     ((name, query),) = queries.items()
     found = await translate_stored(session.target, receiver.target, query, name, parse_offsets(texts))
-    rows = [(str(each.partition), str(each.source), str(each.destination)) for each in found]
+    rows = [(str(offset.partition), str(offset.source), str(offset.destination)) for offset in found]
     table = Table(("partition", "old offset", "new offset"), rows)
-    session.show(found, lambda: [table], (each.destination for each in found))
+    session.show(found, lambda: [table], (offset.destination for offset in found))
 
 
 async def _copy(
@@ -230,7 +230,7 @@ async def _copy(
         session.show(plan, lambda: _preview(plan), queries)
         _require_complete(plan.problems)
         return
-    total = None if choices.follow else sum(each.offsets for each in plan.topics)
+    total = None if choices.follow else sum(topic.offsets for topic in plan.topics)
     with session.progress("copying", total) as bar:
         on_progress = _reporter(session, len(plan.warnings), bar.update)
         if choices.follow:
@@ -305,27 +305,27 @@ def _action(topic: TopicCopy) -> str:
 
 def _preview(plan: CopyPlan) -> Iterator[Block]:
     rows = [
-        (each.query.topic, each.destination, count(each.partitions), count(each.offsets), _action(each))
-        for each in plan.topics
+        (topic.query.topic, topic.destination, count(topic.partitions), count(topic.offsets), _action(topic))
+        for topic in plan.topics
     ]
     yield Table(("topic", "destination", "partitions", "offsets to read", "action"), rows, "No topics.")
     if plan.groups:
         yield from (
             "",
-            Table(("group", "topics"), [(each.group_id, ",".join(each.offsets)) for each in plan.groups]),
+            Table(("group", "topics"), [(group.group_id, ",".join(group.offsets)) for group in plan.groups]),
         )
 
 
 def _outcome(report: CopyReport) -> Iterator[Block]:
     yield Table(
         ("destination", "records"),
-        [(name, count(each)) for name, each in report.records.items()],
+        [(name, count(records)) for name, records in report.records.items()],
         "No topics.",
     )
     if report.groups:
         rows = [
-            (each.group_id, Styled(each.problem, "red") if each.problem else "translated")
-            for each in report.groups
+            (group.group_id, Styled(group.problem, "red") if group.problem else "translated")
+            for group in report.groups
         ]
         yield from ("", Table(("group", "offsets"), rows))
     yield from ("", _summary(report))

@@ -190,7 +190,7 @@ def _delimiter_of(header: str) -> str | None:
         return "\t"
     if "," in header and ";" in header:
         raise invalid("the header has both commas and semicolons", "Pass --delimiter , or --delimiter ';'.")
-    return next((each for each in ",;|" if each in header), None)
+    return next((delimiter for delimiter in ",;|" if delimiter in header), None)
 
 
 def _check_is_header(names: list[str]) -> None:

@@ -62,9 +62,9 @@ def _date_with_year_last(*formats: str) -> _Type:
             return None
         time = " %I:%M" if found["half"] else " %H:%M" if found["time"] else ""
         time += (":%S" if found["seconds"] else "") + (" %p" if found["half"] else "")
-        for each in formats:
+        for pattern in formats:
             with suppress(ValueError):
-                moment = datetime.strptime(cell, each + time)  # noqa: DTZ007
+                moment = datetime.strptime(cell, pattern + time)  # noqa: DTZ007
                 return str(moment if time else moment.date())
         return None
 
@@ -93,7 +93,7 @@ class ColumnSurvey:
     def see(self, column: str, cell: Cell) -> None:
         """Take note of a cell."""
         if cell and (candidates := self._fitting.get(column, _TYPES)):
-            self._fitting[column] = [each for each in candidates if each.fits(cell)]
+            self._fitting[column] = [candidate for candidate in candidates if candidate.fits(cell)]
 
     @property
     def numeric_columns(self) -> list[str]:

@@ -23,7 +23,9 @@ from kraft.client.producing.outbox import ignore, wall_clock_ms
 
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*("|$)|\[\s*(\{|$))')
 _LIKE_CSV_HEADER: Final = re.compile(rb'("?)[A-Za-z_][\w .-]*\1([,;\t])("?)[A-Za-z_][\w .-]*\3(\2.*)?')
-_CSV_HEADERS: Final = tuple(csv_header(with_topic=each).strip().encode() for each in (False, True))
+_CSV_HEADERS: Final = tuple(
+    csv_header(with_topic=with_topic).strip().encode() for with_topic in (False, True)
+)
 _ARRAY_ADVICE: Final = "Pass --input array for one record per element, or --input whole for one record."
 
 
@@ -124,7 +126,7 @@ def array_elements(document: bytes) -> list[bytes]:
     """The elements of a JSON array, each on one line; raises OperationError."""
     try:
         elements = msgspec.json.decode(document, type=list[msgspec.Raw])
-        return [msgspec.json.format(each, indent=-1) for each in elements]
+        return [msgspec.json.format(element, indent=-1) for element in elements]
     except MALFORMED as error:
         reason = str(error)
         if position := re.search(r"\(byte ([0-9]+)\)", reason):

@@ -220,8 +220,8 @@ async def produce(
         return
     repartition |= bool(partitioner)
     maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
-    drafts = [flags] if tombstone else [maker.of_value(os.fsencode(each)) for each in values or ()]
-    if any(each.value is None for each in drafts):
+    drafts = [flags] if tombstone else [maker.of_value(os.fsencode(value)) for value in values or ()]
+    if any(draft.value is None for draft in drafts):
         sink.allow_tombstones(f"keys of {topic}" if key is None else f"key {key!r} of {topic}")
     if form is InputFormat.AUTO and (name := next(filter(_names_input, values or ()), None)):
         sink.warn(f"the text {name!r} is the value. To read that input, pass --file {name}.")
@@ -302,7 +302,7 @@ def _flags_draft(
 ) -> RecordDraft:
     if tombstone and key is None:
         raise invalid("--tombstone needs a key", "Pass --key.")
-    pairs = (header_of("--header", each) for each in headers)
+    pairs = (header_of("--header", header) for header in headers)
     return RecordDraft(
         None,
         None if key is None else os.fsencode(key),
@@ -324,7 +324,7 @@ def _is_csv(
         for name, value in csv_flags.items():
             exclude({f"--input {form}": True, name: value})
         return False
-    if form is InputFormat.CSV or any(each is not None for each in csv_flags.values()):
+    if form is InputFormat.CSV or any(flag is not None for flag in csv_flags.values()):
         exclude({"CSV": True, "values": values, "--key-separator": separator})
         return True
     return file is not None and file.suffix.lower() in CSV_SUFFIXES and separator is None

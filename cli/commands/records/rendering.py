@@ -59,10 +59,10 @@ class RecordLayout(NamedTuple):
         )
         parts = [self._paint(f"{time}  {place}", "dim"), self._paint(key, "bold")]
         if self.pretty:
-            lines = (self._paint(each, "dim") for each in header_lines(found))
+            lines = (self._paint(line, "dim") for line in header_lines(found))
             return "\n".join(["  ".join(parts), *lines, self.value(found.value)]) + "\n"
         if headers := ", ".join(
-            f"{printable(each.name)}={brief.value(each.value)}" for each in found.headers
+            f"{printable(header.name)}={brief.value(header.value)}" for header in found.headers
         ):
             parts.append(self._paint(f"[{headers}]", "dim"))
         return "  ".join([*parts, self.value(found.value)]) + "\n"
@@ -109,7 +109,7 @@ def header_lines(found: FoundRecord) -> Iterator[str]:
             value = msgspec.structs.replace(value, text=value.text.replace("\r\n", "\n").removesuffix("\n"))
         first, *rest = RecordLayout(None, pretty=has_lines).value(value).split("\n")
         yield f"{printable(header.name)}: {first}"
-        yield from (f"  {each.expandtabs(4)}" for each in rest)
+        yield from (f"  {line.expandtabs(4)}" for line in rest)
 
 
 def _yaml_item(line: bytes) -> str:

@@ -97,7 +97,7 @@ async def replay(
     refuse_empty("--to", destination)
     refuse_empty("--value", *value or ())
     changes = HeaderChanges(
-        tuple(dropped or ()), tuple(header_of("--add-header", each) for each in added or ())
+        tuple(dropped or ()), tuple(header_of("--add-header", header) for header in added or ())
     )
     query = RecordQuery(
         topic,
@@ -149,7 +149,7 @@ def _is_all_replayed(plan: ReplayPlan) -> bool:
 async def _apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
     with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
         report = await apply_replay(session.target, plan, rate=rate, on_progress=bar.update)
-    session.warn(*(each for each in report.notes if each not in plan.notes))
+    session.warn(*(note for note in report.notes if note not in plan.notes))
     if _is_all_replayed(plan):
         session.show(report, lambda: ["0 records written"], [report.topic])
     else:
@@ -160,7 +160,7 @@ def _preview(plan: ReplayPlan) -> Iterator[Block]:
     is_returning = plan.letters is not None and plan.letters.returning
     changes = [
         *(["without those of the failure"] if is_returning else []),
-        *(f"without {each}" for each in plan.header_changes.drop),
+        *(f"without {pattern}" for pattern in plan.header_changes.drop),
         *(f"with {name}={text}" for name, text in plan.header_changes.add),
     ]
     yield Fields(
@@ -179,8 +179,8 @@ def _preview(plan: ReplayPlan) -> Iterator[Block]:
         yield plan.letters.audience
     text = RecordLayout(None).value
     rows = [
-        (format_time(each.timestamp), each.partition, each.offset, text(each.key), text(each.value))
-        for each in plan.sample
+        (format_time(record.timestamp), record.partition, record.offset, text(record.key), text(record.value))
+        for record in plan.sample
     ]
     if rows:
         yield from ("", Table(("time", "partition", "offset", "key", "value"), rows))

@@ -28,7 +28,7 @@ class RecordSink:
         self.check = check
         self.count = 0
         self.warned: list[str] = []
-        self.encoded = [part for part, each in (("key", keys), ("value", values)) if each.translates]
+        self.encoded = [part for part, codec in (("key", keys), ("value", values)) if codec.translates]
         """The parts of a record whose stored bytes differ from the input."""
         self._session = session
         self.keys = keys
@@ -61,10 +61,10 @@ class RecordSink:
 
     def warn(self, *doubts: str) -> None:
         """Print the new doubts, up to a limit."""
-        for each in doubts:
-            if each not in self.warned and len(self.warned) < _MAX_WARNINGS:
-                self.warned.append(each)
-                self._session.warn(each)
+        for doubt in doubts:
+            if doubt not in self.warned and len(self.warned) < _MAX_WARNINGS:
+                self.warned.append(doubt)
+                self._session.warn(doubt)
 
     def _prepared(self, draft: RecordDraft) -> RecordDraft:
         self.writer.check(draft)
@@ -74,7 +74,7 @@ class RecordSink:
             return draft
         # The schema in an exported header is not that of newly encoded bytes.
         is_stale = {KEY_ID_HEADER: self.keys.has_prefix, VALUE_ID_HEADER: self.values.has_prefix}
-        headers = tuple(each for each in draft.headers if not is_stale.get(each[0]))
+        headers = tuple(header for header in draft.headers if not is_stale.get(header[0]))
         key = self.keys.encode(draft.key, "key")
         value = self.values.encode(draft.value)
         return replace(draft, key=key, value=value, headers=headers)

@@ -35,7 +35,7 @@ def _value(record: ReadRecord, spell: Spelling) -> str:
 
 def _headers(record: ReadRecord, spell: Spelling) -> str:
     return ",".join(
-        f"{printable(each.name)}={spell('header', each.value, None)}" for each in record.found.headers
+        f"{printable(header.name)}={spell('header', header.value, None)}" for header in record.found.headers
     )
 
 
@@ -59,7 +59,7 @@ class RecordTemplate:
     def __init__(self, text: str) -> None:
         tokens = _TOKEN.findall(text)
         self._parts = list(map(_part, tokens))
-        if not any(each.startswith("%") and each != "%%" for each in tokens):
+        if not any(token.startswith("%") and token != "%%" for token in tokens):
             raise invalid(f"--template {text!r} prints no part of a record", _ADVICE)
 
     def text(self, record: ReadRecord, spell: Spelling) -> str:
@@ -85,7 +85,7 @@ def _part(token: str) -> _Part:
 
 def _header(name: str) -> _Part:
     def last(record: ReadRecord, spell: Spelling) -> str:
-        values = [each.value for each in record.found.headers if each.name == name]
+        values = [header.value for header in record.found.headers if header.name == name]
         return spell("header", values[-1], None) if values else ""
 
     return last
@@ -94,6 +94,6 @@ def _header(name: str) -> _Part:
 def _field(path: FieldCondition, value: DecodedValue) -> str:
     try:
         found = path.values(parse_document(value.text)) if value.is_json else []
-        return printable(",".join(each if isinstance(each, str) else to_json(each) for each in found))
+        return printable(",".join(field if isinstance(field, str) else to_json(field) for field in found))
     except MALFORMED:
         return ""

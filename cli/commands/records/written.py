@@ -26,7 +26,8 @@ def show_written(session: Invocation, report: ProduceReport) -> None:
     summary = f"{counted(report.count, 'record')} written to {report.topic}"
     session.done(summary)
     rows = [
-        (each.partition, count(each.count), each.first_offset, each.last_offset) for each in report.partitions
+        (written.partition, count(written.count), written.first_offset, written.last_offset)
+        for written in report.partitions
     ]
     blocks: list[Block] = [summary]
     if report.count == 1:

@@ -28,7 +28,7 @@ async def with_groups(session: Invocation, topic: TopicDetail, observe_ms: int) 
     groups = list[GroupDetails]()
     try:
         listed = await list_groups(session.target, topics=await require_topics(session.target, [name]))
-        own = [within_topic(each, name) for each in listed.groups if name in each.topics]
+        own = [within_topic(group, name) for group in listed.groups if name in group.topics]
         groups = await observed(session, own, observe_ms)
         gaps = await hidden_groups(session.target) + listed.gaps
     except OperationError as error:
@@ -41,14 +41,14 @@ def groups_section(topic: TopicWithGroups) -> Iterator[Block]:
     """A row for each group, if the topic has groups."""
     rows = [
         (
-            each.group_id,
-            state_cell(each),
-            members_cell(each),
-            lag_cell(each),
-            lag_time_cell(each),
-            note_cell(each),
+            group.group_id,
+            state_cell(group),
+            members_cell(group),
+            lag_cell(group),
+            lag_time_cell(group),
+            note_cell(group),
         )
-        for each in topic.groups
+        for group in topic.groups
     ]
     if rows:
         yield Heading("Groups")

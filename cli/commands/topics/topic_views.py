@@ -20,21 +20,21 @@ _PLACEMENT: Final = ("topic", "partition", "leader", "epoch", "replicas", "in sy
 
 def topic_table(topics: Sequence[TopicSummary]) -> Table:
     """A row for each topic."""
-    has_bucket = any(each.bucket_size is not None for each in topics)
+    has_bucket = any(topic.bucket_size is not None for topic in topics)
     rows = (
         (
-            Styled(each.name, "dim" if each.internal else ""),
-            count(each.partitions),
-            count(each.replication_factor),
-            records_cell(each.records),
-            size_cell(each),
-            *([size(each.bucket_size)] if has_bucket else []),
-            count(each.rate),
-            _leaders(each),
-            health_cell(each),
-            each.cleanup_policy,
+            Styled(topic.name, "dim" if topic.internal else ""),
+            count(topic.partitions),
+            count(topic.replication_factor),
+            records_cell(topic.records),
+            size_cell(topic),
+            *([size(topic.bucket_size)] if has_bucket else []),
+            count(topic.rate),
+            _leaders(topic),
+            health_cell(topic),
+            topic.cleanup_policy,
         )
-        for each in topics
+        for topic in topics
     )
     sizes = ("size", *(["in bucket"] if has_bucket else []))
     header = ("topic", "partitions", "replicas", "records", *sizes, "in/s", "leaders", "health", "cleanup")
@@ -54,7 +54,7 @@ def size_cell(topic: TopicSummary) -> Styled:
 
 def size_notes(topics: Iterable[TopicSummary]) -> list[str]:
     """The remark for the sizes of tiered topics, if there are any."""
-    is_local = any(each.size_is_local for each in topics)
+    is_local = any(topic.size_is_local for topic in topics)
     return ["The size of a tiered topic leaves out its remote segments."] if is_local else []
 
 
@@ -75,13 +75,13 @@ def topic_page(topic: TopicDetail) -> Iterator[Block]:
     yield ""
     rows = (
         (
-            *_placement(each),
-            _offset(each.start_offset),
-            _offset(each.end_offset),
-            bound(">=", size(each.size), summary.size_is_local),
-            count(each.rate),
+            *_placement(partition),
+            _offset(partition.start_offset),
+            _offset(partition.end_offset),
+            bound(">=", size(partition.size), summary.size_is_local),
+            count(partition.rate),
         )
-        for each in topic.partitions
+        for partition in topic.partitions
     )
     yield Table((*_PLACEMENT[1:], "start", "end", "size", "in/s"), rows, optional=("epoch", "in/s"))
     yield from map(Remark, size_notes([summary]))
@@ -94,7 +94,7 @@ def topic_lines(topic: TopicDetail) -> Iterator[Block]:
     if topic.mirror:
         yield f"  mirrored by {topic.mirror}, read-only"
     yield from _configs(topic)
-    yield Table(_PLACEMENT, ((name, *_placement(each)) for each in topic.partitions))
+    yield Table(_PLACEMENT, ((name, *_placement(partition)) for partition in topic.partitions))
 
 
 def _configs(topic: TopicDetail) -> list[str]:

@@ -125,18 +125,18 @@ async def list_(
     measured = session.output is not OutputFormat.NAME or sort is not TopicOrder.NAME or under_replicated
     listed = await summarize_topics(session.target, topics, measured=measured)
     shown = [
-        each
-        for each in listed.topics
-        if not only_ailing or (under_replicated and each.under_replicated) or (offline and each.offline)
+        topic
+        for topic in listed.topics
+        if not only_ailing or (under_replicated and topic.under_replicated) or (offline and topic.offline)
     ]
     if sort is not TopicOrder.NAME:
-        shown.sort(key=lambda each: getattr(each, sort) or 0, reverse=True)
+        shown.sort(key=lambda topic: getattr(topic, sort) or 0, reverse=True)
     empty = "no topic matches" if only_ailing or pattern != "*" else "no topics"
     gaps = await hidden_topics(session.target) + listed.gaps
     session.show(
         TopicList(tuple(shown), gaps),
         lambda: [topic_table(shown), *map(Remark, size_notes(shown))] if shown else [Remark(empty)],
-        (each.name for each in shown),
+        (topic.name for topic in shown),
     )
     session.warn(*gaps)
 
@@ -155,7 +155,7 @@ async def describe(session: Invocation, name: _Topics, *, observe: Observe = OBS
     if names == name[:1]:
         await _describe(session, names[0], observe_ms)
     else:
-        await for_each(session, names, lambda part, each: _describe(part, each, observe_ms))
+        await for_each(session, names, lambda part, topic_name: _describe(part, topic_name, observe_ms))
 
 
 async def _describe(session: Invocation, name: str, observe_ms: int) -> None:
@@ -269,9 +269,9 @@ async def alter(
         yield f"{'would alter' if session.is_preview else 'altered'} {name}"
         if partitions is not None:
             yield f"  partitions: {plan.partitions_before} -> {plan.partitions_after}"
-        for each in plan.configs:
-            before, after = ("default" if value is None else value for value in (each.before, each.after))
-            yield f"  {each.key}: {before} -> {after}"
+        for change in plan.configs:
+            before, after = ("default" if value is None else value for value in (change.before, change.after))
+            yield f"  {change.key}: {before} -> {after}"
 
     session.show(plan, view, [name])
 
@@ -304,7 +304,7 @@ async def delete(
     measured = is_document or session.is_preview or session.asks(Impact.DESTROYS)
     names = await TOPICS.expand(session, name, required=not if_exists)
     topics = await require_topics(session.target, names, missing_ok=if_exists)
-    topics.sort(key=lambda each: names.index(each.name))
+    topics.sort(key=lambda topic: names.index(topic.name))
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
     session.warn(*(plan.table_warning for plan in plans if plan.table_warning))
     losses = [_loss(plan) for plan in plans]
@@ -314,7 +314,7 @@ async def delete(
             session.done(f"deleted {plan.name}")
             if warning := plans[index].backup_warning:
                 session.warn(f"{plan.name}: {warning}")
-    lines = [f"would delete {each}" for each in losses] if session.is_preview else session.finished.values()
+    lines = [f"would delete {loss}" for loss in losses] if session.is_preview else session.finished.values()
     session.show({"topics": plans}, lambda: lines, (plan.name for plan in plans))
     if any(plan.bucket_size for plan in plans):
         session.note(
@@ -406,23 +406,23 @@ async def discard_damaged(
     session.warn(*plan.warnings)
     if not (force or session.is_preview):
         damage.refuse_unknown_replicas(plan)
-    ranges = [(each, lost) for each in plan.partitions for lost in each.lost]
+    ranges = [(damaged, lost) for damaged in plan.partitions for lost in damaged.lost]
     if ranges and session.proceeds(f"discard {counted(plan.offsets, 'offset')} of {name}", Impact.DESTROYS):
         discarded = 0
-        for each, lost in ranges:
-            await damage.discard_range(session.target, plan, each.partition, lost)
+        for damaged, lost in ranges:
+            await damage.discard_range(session.target, plan, damaged.partition, lost)
             discarded += lost.offsets
             session.done(f"discarded {counted(discarded, 'offset')} of {name}", key=name)
     header = ("partition", "first offset", "last offset", "offsets", "unanswered brokers")
     rows = [
         (
-            each.partition,
+            damaged.partition,
             lost.start_offset,
             lost.end_offset - 1,
             lost.offsets,
-            ",".join(map(str, each.unanswered)) or "-",
+            ",".join(map(str, damaged.unanswered)) or "-",
         )
-        for each, lost in ranges
+        for damaged, lost in ranges
     ]
     nothing = f"nothing to discard: no record of {name} is known to lack an intact copy"
     session.show(

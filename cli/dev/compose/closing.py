@@ -46,21 +46,40 @@ def try_cluster(cluster: ServiceCluster, hosts: Collection[str]) -> Verdict:
             trial.of_nodes[problem] = list(cluster.nodes.values())
     lines = [_line("", nodes, _all_ports(nodes), reason) for reason, nodes in trial.of_nodes.items()]
     for (name, reason), nodes in trial.of_listeners.items():
-        ports = [it.published for each in listeners.values() for it in each if it.name == name]
+        ports = [
+            listener.published
+            for node_listeners in listeners.values()
+            for listener in node_listeners
+            if listener.name == name
+        ]
         lines.append(_line(f"listener {name} of ", nodes, ports, reason))
     closed = {name for name, _ in trial.of_listeners}
-    served = {node_id: [it for it in each if it.name not in closed] for node_id, each in listeners.items()}
+    served = {
+        node_id: [listener for listener in node_listeners if listener.name not in closed]
+        for node_id, node_listeners in listeners.items()
+    }
     mute = [
-        cluster.nodes[it] for it in cluster.brokers if all(each.is_for_controllers for each in served[it])
+        cluster.nodes[broker]
+        for broker in cluster.brokers
+        if all(listener.is_for_controllers for listener in served[broker])
     ]
     failed = [node for nodes in trial.of_nodes.values() for node in nodes] or mute
     if not failed:
-        used = (it for each in listeners.values() for it in each if not it.is_secured_controller)
+        used = (
+            listener
+            for node_listeners in listeners.values()
+            for listener in node_listeners
+            if not listener.is_secured_controller
+        )
         warnings = [
             f"{_names(nodes)}: {line}" for (name, line), nodes in trial.warnings.items() if name not in closed
         ]
-        return Verdict(served, lines, warnings, [each.published for each in used if each.published])
-    if others := [each for each in cluster.nodes.values() if not any(each is it for it in failed)]:
+        return Verdict(
+            served, lines, warnings, [listener.published for listener in used if listener.published]
+        )
+    if others := [
+        node for node in cluster.nodes.values() if not any(node is failed_node for failed_node in failed)
+    ]:
         lines.append(_line("", others, _all_ports(others), f"the cluster needs {failed[0].name}."))
     return Verdict(None, lines, [], _all_ports(list(cluster.nodes.values())))
 
@@ -86,11 +105,11 @@ class _Trial:
             problems += node.files.explained(error)
         for problem in problems:
             self.of_nodes.setdefault(problem, []).append(node)
-        for listener in (each for each in listeners if not each.is_for_controllers):
+        for listener in (listener for listener in listeners if not listener.is_for_controllers):
             try:
                 self._try(node, listener)
             except (ConfigError, TlsError) as error:
-                for reason in (each for each in node.files.explained(error) if each not in problems):
+                for reason in (problem for problem in node.files.explained(error) if problem not in problems):
                     own = reason.removeprefix(f"listener {listener.name}: ")
                     self.of_listeners.setdefault((listener.name, own), []).append(node)
         return listeners
@@ -118,7 +137,7 @@ class _Trial:
                 settings.get(oauth_key(settings, listener.name, "sasl.enabled.mechanisms"), "")
             )
             if GSSAPI in asked and config.sasl.listeners[listener.name].kerberos is None:
-                warnings += [each for each in config.warnings if "Kerberos" in each]
+                warnings += [warning for warning in config.warnings if "Kerberos" in warning]
         if listener.published is not None or listener.advertised.is_loopback:
             for warning in map(node.files.inside, warnings):
                 is_renamed = "advertised host" in warning and listener.advertised.host not in {
@@ -143,7 +162,7 @@ class _Trial:
 
 
 def _check_kerberos(config: NodeConfig) -> None:
-    if any(each.kerberos for each in config.sasl.listeners.values()):
+    if any(listener.kerberos for listener in config.sasl.listeners.values()):
         with _kept_environment():
             prepare_kerberos(config)
 
@@ -165,11 +184,11 @@ def _all_ports(nodes: Sequence[ServiceNode]) -> list[int]:
 
 
 def _line(prefix: str, nodes: Sequence[ServiceNode], ports: Iterable[int | None], reason: str) -> str:
-    numbers = [str(each) for each in dict.fromkeys(ports) if each]
+    numbers = [str(port) for port in dict.fromkeys(ports) if port]
     where = f" (port{'s' * (len(numbers) > 1)} {', '.join(numbers)})" if numbers else ""
     verb = "stays" if prefix or len(nodes) == 1 else "stay"
     return f"{prefix}{_names(nodes)} {verb} closed{where}: {reason}"
 
 
 def _names(nodes: Iterable[ServiceNode]) -> str:
-    return ", ".join(each.name for each in nodes)
+    return ", ".join(node.name for node in nodes)

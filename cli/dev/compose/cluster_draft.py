@@ -73,7 +73,7 @@ class ClusterDraft:
     def _claim_ports(self, node_id: int, node: ServiceNode, listeners: list[Listener]) -> None:
         clients: list[Listener] = []
         self._listeners[node_id] = clients
-        for listener in (each for each in listeners if not each.is_secured_controller):
+        for listener in (listener for listener in listeners if not listener.is_secured_controller):
             port = None if listener.published is None else self._ports.claim(listener.published, node.name)
             if not listener.is_for_controllers:
                 clients.append(listener._replace(published=port))
@@ -84,7 +84,7 @@ class ClusterDraft:
     def add_http_service(self, service: HttpService) -> Iterator[str]:
         """Let a broker do the work of a registry or a proxy. Yields a line if the service differs here."""
         services = self._http[service.kind]
-        broker = next((each for each in self.cluster.brokers if each not in services), None)
+        broker = next((broker_id for broker_id in self.cluster.brokers if broker_id not in services), None)
         if broker is None:
             yield service.closed_line("each broker stands in for only one such service.")
             return
@@ -98,7 +98,7 @@ class ClusterDraft:
         if service.kind is Kind.REGISTRY:
             self._open_to_anonymous.append("registry")
             self._defaults["schema.registry.first.id"] = "1"
-            if any(text_of(each.given, "authorizer.class.name") for each in self.cluster.nodes.values()):
+            if any(text_of(node.given, "authorizer.class.name") for node in self.cluster.nodes.values()):
                 self._defaults[ANONYMOUS_USERS["registry"]] = _OWN_USER  # no ACL guards Confluent's subjects
             self._compatibility = _checked_compatibility(service) or self._compatibility
         else:
@@ -128,7 +128,9 @@ class ClusterDraft:
             _write_login(login_file, password)
         placed = {node_id: self._placed_listeners(node_id, password) for node_id in self.cluster.nodes}
         usual = self._usual_listener()
-        nodes = tuple(self._node_plan(it, placed[it], usual.name, password) for it in self.cluster.nodes)
+        nodes = tuple(
+            self._node_plan(node_id, placed[node_id], usual.name, password) for node_id in self.cluster.nodes
+        )
         plan = ClusterPlan(
             nodes,
             directory,
@@ -139,7 +141,11 @@ class ClusterDraft:
         variables = {"KRB5RCACHEDIR": str(directory)}  # for the file of the Kerberos tickets that were used
         cluster = LocalCluster(plan, self._cluster_id(plan), forks=forks, variables=variables)
         self._store_users(plan)
-        admin_ports = [it.published for it in placed[self.cluster.brokers[0]] if it.name == admin_listener]
+        admin_ports = [
+            listener.published
+            for listener in placed[self.cluster.brokers[0]]
+            if listener.name == admin_listener
+        ]
         admin_address = f"{HOST}:{admin_ports[0]}" if admin_ports else plan.bootstrap
         return PreparedCluster(cluster, admin_address, login_file, tuple(self._topics), self._compatibility)
 
@@ -158,14 +164,22 @@ class ClusterDraft:
 
     def _usual_listener(self) -> Listener:
         """The listener to bootstrap at. A client sees only the brokers that have a listener of that name."""
-        first, *others = (self._listeners[each] for each in self.cluster.brokers)
-        shared = [it for it in first if all(it.name in {each.name for each in other} for other in others)]
-        return min(shared or first, key=lambda each: each.rank)
+        first, *others = (self._listeners[broker] for broker in self.cluster.brokers)
+        shared = [
+            candidate
+            for candidate in first
+            if all(candidate.name in {listener.name for listener in other} for other in others)
+        ]
+        return min(shared or first, key=lambda listener: listener.rank)
 
     def _plain_listener(self) -> str | None:
         """The name of a listener without TLS and logins that every broker has."""
         names = [
-            {each.name for each in self._listeners[broker] if each.protocol is SecurityProtocol.PLAINTEXT}
+            {
+                listener.name
+                for listener in self._listeners[broker]
+                if listener.protocol is SecurityProtocol.PLAINTEXT
+            }
             for broker in self.cluster.brokers
         ]
         return min(set.intersection(*names), default=None)
@@ -178,12 +192,12 @@ class ClusterDraft:
             anywhere = listeners[0].advertised._replace(host=HOST, port=0)
             listeners.append(Listener(_OWN_LISTENER, SecurityProtocol.SASL_PLAINTEXT, anywhere, None))
         placed = []
-        for each in listeners:
-            port = each.published or self._ports.prefer(
-                each.advertised.port * each.advertised.is_loopback, name
+        for listener in listeners:
+            port = listener.published or self._ports.prefer(
+                listener.advertised.port * listener.advertised.is_loopback, name
             )
-            advertised = each.advertised._replace(host=host_to_advertise(each), port=port)
-            placed.append(each._replace(published=port, advertised=advertised))
+            advertised = listener.advertised._replace(host=host_to_advertise(listener), port=port)
+            placed.append(listener._replace(published=port, advertised=advertised))
         return placed
 
     def _node_plan(
@@ -203,7 +217,7 @@ class ClusterDraft:
             super_users = (settings.get("super.users"), f"User:{_OWN_USER}")
             settings["super.users"] = ";".join(filter(None, super_users))
         twin = self._open_to_containers(node_id, listeners, settings)
-        usual = min(listeners, key=lambda each: each.name != usual_listener, default=None)
+        usual = min(listeners, key=lambda listener: listener.name != usual_listener, default=None)
         console_port = (
             DEFAULT_PORT - CONSOLE_PORT_DISTANCE if node_id == next(iter(self.cluster.nodes)) else 0
         )
@@ -238,9 +252,11 @@ class ClusterDraft:
         node = self.cluster.nodes[node_id]
         twins = twins_of(node, self._listeners[node_id], settings, self._container_host, self._ports)
         settings |= twins.settings | listener_settings([*listeners, *twins.listeners])
-        self.opened += [f"{it.published} ({node.name}, {it.protocol.name})" for it in twins.listeners]
-        self.kept_local += [f"the unsigned tokens of listener {each}" for each in twins.kept_local]
-        is_open = any(each.protocol is SecurityProtocol.PLAINTEXT for each in twins.listeners)
+        self.opened += [
+            f"{listener.published} ({node.name}, {listener.protocol.name})" for listener in twins.listeners
+        ]
+        self.kept_local += [f"the unsigned tokens of listener {name}" for name in twins.kept_local]
+        is_open = any(listener.protocol is SecurityProtocol.PLAINTEXT for listener in twins.listeners)
         for kind, key in ((Kind.REGISTRY, REGISTRY_LISTENER), (Kind.PROXY, "http.api.listener")):
             if (service := self._http[kind].get(node_id)) is None:
                 continue
@@ -250,23 +266,23 @@ class ClusterDraft:
             else:
                 logins = "HTTP with logins" if service.logins else "HTTP"
                 self.opened.append(f"{service.published} ({service.name}, {logins})")
-        return min(twins.listeners, key=lambda each: each.rank, default=None)
+        return min(twins.listeners, key=lambda listener: listener.rank, default=None)
 
     def _cluster_id(self, plan: ClusterPlan) -> dict[str, str]:
         """The id of kept data, of the file, or a new id. Raises ConfigError if a new voter lacks the data."""
-        kept = {it.name: kept_cluster_id(plan.directory / it.name) for it in plan.nodes}
+        kept = {node.name: kept_cluster_id(plan.directory / node.name) for node in plan.nodes}
         for node in plan.nodes:
             if node.votes and kept[node.name] is None and any(kept.values()):
                 raise ConfigError(
                     f"{node.name}: would be a new controller of the cluster in {plan.directory}, "
                     "and the set of controllers is fixed at the start. Use another --data-dir."
                 )
-        given = [text_of(each.given, "cluster.id") for each in self.cluster.nodes.values()]
+        given = [text_of(node.given, "cluster.id") for node in self.cluster.nodes.values()]
         return {"cluster.id": next(filter(None, (*kept.values(), *given)), None) or random_id()}
 
     def _store_users(self, plan: ClusterPlan) -> None:
         """Let a new cluster begin with the declared users. A later password replaces an earlier one."""
-        users = {(each.name, each.mechanism): each for each in self._users}.values()
+        users = {(user.name, user.mechanism): user for user in self._users}.values()
         for node in plan.nodes:
             home = plan.log_dirs(node)[0]
             if users and node.votes and not (home / META_PROPERTIES).exists():

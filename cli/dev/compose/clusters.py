@@ -42,28 +42,33 @@ class ServiceCluster(msgspec.Struct):
     def is_at(self, addresses: str) -> bool:
         """Whether a list of brokers, or a ZooKeeper's address, leads to this cluster."""
         hosts = _hosts_in(addresses)
-        return any(hosts & (it.service.host_names | _hosts_in(it.zookeeper)) for it in self.nodes.values())
+        return any(
+            hosts & (node.service.host_names | _hosts_in(node.zookeeper)) for node in self.nodes.values()
+        )
 
 
 def form_clusters(nodes: Sequence[ServiceNode], zookeepers: Sequence[Service]) -> list[ServiceCluster]:
     """The clusters, in the order of their first services."""
-    services = [*(each.service for each in nodes), *zookeepers]
+    services = [*(node.service for node in nodes), *zookeepers]
     groups: list[tuple[set[str], set[str]]] = []
     for node in nodes:
         places = set(_meeting_places(node, services))
         names = {node.name}
-        for group in [each for each in groups if each[0] & places]:
+        for group in [group for group in groups if group[0] & places]:
             groups.remove(group)
             places = places | group[0]
             names = names | group[1]
         groups.append((places, names))
-    members = [[each for each in nodes if each.name in names] for _, names in groups]
-    return [_cluster(each) for each in sorted(members, key=lambda each: nodes.index(each[0]))]
+    members = [[node for node in nodes if node.name in names] for _, names in groups]
+    return [
+        _cluster(cluster_nodes)
+        for cluster_nodes in sorted(members, key=lambda cluster_nodes: nodes.index(cluster_nodes[0]))
+    ]
 
 
 def cluster_at(addresses: str, clusters: Sequence[ServiceCluster]) -> ServiceCluster:
     """The cluster that another service calls. An address such as `localhost` stands for the first."""
-    return next((each for each in clusters if each.is_at(addresses)), clusters[0])
+    return next((cluster for cluster in clusters if cluster.is_at(addresses)), clusters[0])
 
 
 def _meeting_places(node: ServiceNode, services: Sequence[Service]) -> Iterator[str]:
@@ -72,7 +77,7 @@ def _meeting_places(node: ServiceNode, services: Sequence[Service]) -> Iterator[
         servers, _, chroot = node.zookeeper.partition("/")
         for host in _hosts_in(servers):
             yield from (
-                f"{each}/{chroot}" for each in _ensemble(_place(host, 2181, node, services), services)
+                f"{server}/{chroot}" for server in _ensemble(_place(host, 2181, node, services), services)
             )
         return
     for key in _CONTROLLER_KEYS:
@@ -84,27 +89,29 @@ def _place(host: str, port: int, node: ServiceNode, services: Sequence[Service])
     """The name of the service that a node reaches at an address, or else the address."""
     if Address(host, port).is_loopback or Address(host, port).is_wildcard:
         return f"localhost:{port}" if node.service.has_host_network else node.name
-    return next((each.name for each in services if host in each.host_names), f"{host}:{port}")
+    return next((service.name for service in services if host in service.host_names), f"{host}:{port}")
 
 
 def _ensemble(name: str, services: Sequence[Service]) -> Iterator[str]:
     """A ZooKeeper service and its peers. Each broker may name another member."""
     yield name
-    for service in (each for each in services if each.name == name):
-        servers = " ".join(service.environment.get(each, "") for each in _ENSEMBLE_VARIABLES)
+    for service in (service for service in services if service.name == name):
+        servers = " ".join(service.environment.get(variable, "") for variable in _ENSEMBLE_VARIABLES)
         peers = {host.lower() for host, _ in _ADDRESS.findall(servers)}
-        yield from (each.name for each in services if each.host_names & peers)
+        yield from (other.name for other in services if other.host_names & peers)
 
 
 def _hosts_in(addresses: str) -> set[str]:
-    items = (each.rpartition("://")[2] for each in addresses.lower().split(","))
-    return {re.split("[:/]", each.strip())[0] for each in items} - {""}
+    items = (address.rpartition("://")[2] for address in addresses.lower().split(","))
+    return {re.split("[:/]", address.strip())[0] for address in items} - {""}
 
 
 def _cluster(members: Sequence[ServiceNode]) -> ServiceCluster:
     has_zookeeper = bool(members[0].zookeeper)
-    taken = {each.node_id for each in members}
-    free_ids = (each for each in count(_FIRST_GENERATED_ID if has_zookeeper else 1) if each not in taken)
+    taken = {member.node_id for member in members}
+    free_ids = (
+        free_id for free_id in count(_FIRST_GENERATED_ID if has_zookeeper else 1) if free_id not in taken
+    )
     nodes: dict[int, ServiceNode] = {}
     problems = []
     for node in members:
@@ -129,4 +136,8 @@ def _named_voters(nodes: dict[int, ServiceNode], candidates: list[int]) -> list[
     for node in nodes.values():
         with suppress(ValueError):
             listed |= set(map(int, re.findall(r"(\d+)@", text_of(node.given, _CONTROLLER_KEYS[0]))))
-    return [it for it in candidates if not listed or it in listed or "process.roles" in nodes[it].given]
+    return [
+        candidate
+        for candidate in candidates
+        if not listed or candidate in listed or "process.roles" in nodes[candidate].given
+    ]

@@ -33,15 +33,19 @@ def twins_of(
     node: ServiceNode, listeners: Sequence[Listener], settings: Mapping[str, str], host: str, ports: HostPorts
 ) -> Twins:
     """`listeners` are the file's. If none advertises a container's name, the published listeners count."""
-    reachable = [each for each in listeners if not each.is_bound_to_loopback]
-    originals = [each for each in reachable if not each.advertised.is_loopback]
+    reachable = [listener for listener in listeners if not listener.is_bound_to_loopback]
+    originals = [listener for listener in reachable if not listener.advertised.is_loopback]
     logins = config_of(node, settings).sasl.listeners
     twins = Twins([], {}, [])
-    for original in originals or [each for each in reachable if each.published is not None]:
+    for original in originals or [listener for listener in reachable if listener.published is not None]:
         name = f"{CONTAINER_LISTENER}_{original.name}"
         before = listener_key_name(original.name, "")
         after = listener_key_name(name, "")
-        own = {after + key.removeprefix(before): it for key, it in settings.items() if key.startswith(before)}
+        own = {
+            after + key.removeprefix(before): value
+            for key, value in settings.items()
+            if key.startswith(before)
+        }
         if (sasl := logins.get(original.name)) and sasl.unsigned:
             twins.kept_local.append(original.name)
             own.pop(f"{after}oauthbearer.{HANDLER}", None)
@@ -74,5 +78,7 @@ def _with_sections_of_twins(path: str, node: ServiceNode) -> Path:
         sections = parse_sections(read_text(path))
     except ValueError:  # no listener reads the file, or that listener would be closed
         return Path(path)
-    further = {f"{CONTAINER_LISTENER.lower()}_{name}": each for name, each in sections.items() if "." in name}
+    further = {
+        f"{CONTAINER_LISTENER.lower()}_{name}": modules for name, modules in sections.items() if "." in name
+    }
     return node.files.derive(Path(path), format_sections(sections | further))

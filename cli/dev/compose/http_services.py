@@ -64,18 +64,18 @@ def read_http_service(known: KnownService) -> HttpService:
     variables = known.variables
 
     def variable(*names: str) -> str:
-        return next(filter(None, (variables.get(_PREFIXES[known.kind] + it) for it in names)), "")
+        return next(filter(None, (variables.get(_PREFIXES[known.kind] + name) for name in names)), "")
 
     listeners = variable("LISTENERS") or f"http://:{variable('PORT') or _DEFAULT_PORTS[known.kind]}"
-    plain_ports = [int(each) for each in re.findall(r"(?i)\bhttp://[^,]*:(\d{1,5})\b", listeners)]
-    ports = plain_ports or [int(each) for each in re.findall(r":(\d{1,5})\b", listeners)]
-    published = [each for port in ports for each in service.published(port)]
+    plain_ports = [int(digits) for digits in re.findall(r"(?i)\bhttp://[^,]*:(\d{1,5})\b", listeners)]
+    ports = plain_ports or [int(digits) for digits in re.findall(r":(\d{1,5})\b", listeners)]
+    published = [host_port for port in ports for host_port in service.published(port)]
     method = variable("AUTHENTICATION_METHOD").upper() or "NONE"
     logins = ""
     unknown = [
-        it for it, text in variables.items() if UNKNOWN in text and it.startswith(_PREFIXES[known.kind])
+        name for name, text in variables.items() if UNKNOWN in text and name.startswith(_PREFIXES[known.kind])
     ]
-    mounted = [f"the file {each}" for each in service.mounts if _SETTINGS_FILE.search(each)]
+    mounted = [f"the file {mount}" for mount in service.mounts if _SETTINGS_FILE.search(mount)]
     if unread := [*unread_commands(known), *unknown, *mounted]:
         obstacle = f"dev has not read {unread[0]}."
     elif not plain_ports:
@@ -109,5 +109,5 @@ def read_http_service(known: KnownService) -> HttpService:
 
 def _user_in(jaas_entry: str) -> str:
     with suppress(ValueError):
-        return next((each.options.get("username", "") for each in parse_modules(jaas_entry)), "")
+        return next((module.options.get("username", "") for module in parse_modules(jaas_entry)), "")
     return ""

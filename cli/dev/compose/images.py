@@ -34,7 +34,7 @@ class Vendor(Enum):
 def vendor_of(image: str) -> Vendor | None:
     """None for an image that may have any settings built in. A mirror's name may precede the owner."""
     name = re.sub(r":[^/]*$", "", image.partition("@")[0]).lower()
-    return next((each for each in Vendor if re.fullmatch(f"(.*/)?({each.value})", name)), None)
+    return next((vendor for vendor in Vendor if re.fullmatch(f"(.*/)?({vendor.value})", name)), None)
 
 
 def major_version(image: str) -> int | None:

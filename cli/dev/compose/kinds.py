@@ -52,19 +52,23 @@ def active_services(
     services: Sequence[Service], profiles: Collection[str], chosen: Collection[str] = ()
 ) -> list[KnownService]:
     """The services that `docker compose up CHOSEN…` would start. Raises OperationError if none is a node."""
-    active = _with_needs(services, chosen) if chosen else [it for it in services if _is_active(it, profiles)]
+    active = (
+        _with_needs(services, chosen)
+        if chosen
+        else [service for service in services if _is_active(service, profiles)]
+    )
     known = _sorted_out(active)
-    if any(each.kind is Kind.NODE for each in known):
+    if any(service.kind is Kind.NODE for service in known):
         return known
     if chosen:
         raise invalid(
-            f"--service: none of {', '.join(each.name for each in active)} runs Kafka", "Add a broker."
+            f"--service: none of {', '.join(service.name for service in active)} runs Kafka", "Add a broker."
         )
-    for service, kind, _ in _sorted_out([each for each in services if each not in active]):
+    for service, kind, _ in _sorted_out([service for service in services if service not in active]):
         if kind is Kind.NODE and service.profiles:
             profile = min(service.profiles)
             raise invalid(f"{service.name}: runs only in the profile {profile}", f"Add --profile {profile}.")
-    names = ", ".join(each.name for each in active) or "none"
+    names = ", ".join(service.name for service in active) or "none"
     raise invalid(
         f"no service runs Apache Kafka; the services are: {names}",
         "dev knows a broker by its image, or by KAFKA_LISTENERS or KAFKA_ADVERTISED_LISTENERS.",
@@ -72,13 +76,13 @@ def active_services(
 
 
 def _with_needs(services: Sequence[Service], chosen: Collection[str]) -> list[Service]:
-    by_name = {each.name: each for each in services}
-    for name in (each for each in chosen if each not in by_name):
+    by_name = {service.name: service for service in services}
+    for name in (name for name in chosen if name not in by_name):
         raise invalid(f"--service {name}: there is no such service", f"Choose from {', '.join(by_name)}.")
     names = list(chosen)
     for name in names:
-        names += [each for each in by_name[name].needs if each in by_name and each not in names]
-    return [each for each in services if each.name in names and each.replicas != "0"]
+        names += [needed for needed in by_name[name].needs if needed in by_name and needed not in names]
+    return [service for service in services if service.name in names and service.replicas != "0"]
 
 
 def _is_active(service: Service, profiles: Collection[str]) -> bool:
@@ -88,10 +92,10 @@ def _is_active(service: Service, profiles: Collection[str]) -> bool:
 
 def _sorted_out(services: Sequence[Service]) -> list[KnownService]:
     """Variables count only if no image tells, since all services may share one `env_file`."""
-    known = [_known(each, by_variables=False) for each in services]
-    if any(each.kind is Kind.NODE for each in known):
+    known = [_known(service, by_variables=False) for service in services]
+    if any(service.kind is Kind.NODE for service in known):
         return known
-    return [_known(each, by_variables=True) for each in services]
+    return [_known(service, by_variables=True) for service in services]
 
 
 def _known(service: Service, *, by_variables: bool) -> KnownService:
@@ -120,10 +124,10 @@ def _kind_by_commands(
     service: Service, kind: Kind | None, commands: Sequence[Command], script: Script
 ) -> Kind:
     """Kafka's image also runs ZooKeeper and init containers, which may share the brokers' variables."""
-    programs = {each.program for each in commands}
+    programs = {command.program for command in commands}
     if "zookeeper-server-start" in programs and script.start is None:
         return Kind.ZOOKEEPER
-    uses_tools = any(each.startswith("kafka-") for each in programs)
+    uses_tools = any(program.startswith("kafka-") for program in programs)
     if script.start is not None and (kind is Kind.NODE or script.start.program == "kafka-server-start"):
         return Kind.NODE
     if kind is Kind.NODE and service.command_line:

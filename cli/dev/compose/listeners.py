@@ -107,7 +107,7 @@ def listeners_of(node: ServiceNode) -> list[Listener]:
         )
         if listener.is_for_controllers or Role.BROKER in node.roles:
             listeners.append(listener)
-    if Role.BROKER in node.roles and all(each.is_for_controllers for each in listeners):
+    if Role.BROKER in node.roles and all(parsed.is_for_controllers for parsed in listeners):
         raise ConfigError("it has only controller listeners. Add a listener for clients.")
     return listeners
 

@@ -32,19 +32,19 @@ _REPLACED_KEY: Final = re.compile(
 def settings_for(node: ServiceNode, listeners: Sequence[Listener]) -> dict[str, str]:
     """The settings that these listeners need, without addresses. A mistake in the others stops nothing."""
     names = {*dict(listeners_in(node.given, "listeners")), *controller_listeners(node.given)}
-    unused = [listener_key_name(each, "") for each in names - {each.name for each in listeners}]
-    if not any(each.protocol.uses_tls for each in listeners):
+    unused = [listener_key_name(name, "") for name in names - {listener.name for listener in listeners}]
+    if not any(listener.protocol.uses_tls for listener in listeners):
         unused.append("ssl.")
-    if not any(each.protocol.uses_sasl for each in listeners):
+    if not any(listener.protocol.uses_sasl for listener in listeners):
         unused += ["sasl.", "java.security."]
     settings = {
-        key: each.text
-        for key, each in node.given.items()
+        key: setting.text
+        for key, setting in node.given.items()
         if not _REPLACED_KEY.fullmatch(key) and not key.startswith(tuple(unused))
     }
-    for each in listeners:
-        if each.protocol.uses_sasl and _has_kafkas_default_validator(settings, each.name):
-            settings[listener_key_name(each.name, f"oauthbearer.{HANDLER}")] = UNSIGNED_VALIDATOR
+    for listener in listeners:
+        if listener.protocol.uses_sasl and _has_kafkas_default_validator(settings, listener.name):
+            settings[listener_key_name(listener.name, f"oauthbearer.{HANDLER}")] = UNSIGNED_VALIDATOR
     return settings
 
 
@@ -52,18 +52,25 @@ def listener_settings(listeners: Sequence[Listener]) -> dict[str, str]:
     """The addresses and protocols of listeners that have their ports."""
     if not listeners:
         return {}
-    bound = (f"{it.name}://{'' if it.is_for_containers else 'localhost'}:{it.published}" for it in listeners)
+    bound = (
+        f"{listener.name}://{'' if listener.is_for_containers else 'localhost'}:{listener.published}"
+        for listener in listeners
+    )
     return {
         "listeners": ",".join(bound),
-        "advertised.listeners": ",".join(f"{each.name}://{each.advertised}" for each in listeners),
-        "listener.security.protocol.map": ",".join(f"{each.name}:{each.protocol.name}" for each in listeners),
+        "advertised.listeners": ",".join(
+            f"{listener.name}://{listener.advertised}" for listener in listeners
+        ),
+        "listener.security.protocol.map": ",".join(
+            f"{listener.name}:{listener.protocol.name}" for listener in listeners
+        ),
     }
 
 
 def oauth_key(settings: Mapping[str, object], listener: str, key: str) -> str:
     """The most specific spelling of a key of OAUTHBEARER that is set."""
     names = (listener_key_name(listener, f"oauthbearer.{key}"), listener_key_name(listener, key))
-    return next((each for each in names if each in settings), key)
+    return next((name for name in names if name in settings), key)
 
 
 def _has_kafkas_default_validator(settings: Mapping[str, str], listener: str) -> bool:
@@ -87,4 +94,6 @@ def config_of(node: ServiceNode, settings: Mapping[str, str]) -> NodeConfig:
     }
     unnamed = Setting("", "dev")
     texts = {**settings, **alone}
-    return build_config({key: replace(node.given.get(key, unnamed), text=it) for key, it in texts.items()})
+    return build_config(
+        {key: replace(node.given.get(key, unnamed), text=text) for key, text in texts.items()}
+    )

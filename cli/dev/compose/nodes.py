@@ -29,7 +29,9 @@ from metadata.configs.foreign_keys import find_broker_key
 from metadata.configs.types import ConfigType
 
 _SECRETS: Final = "/etc/kafka/secrets"
-_CONFIG_FOLDERS: Final = tuple(f"{it}/{inner}" for it in bitnami.CONFIG_FOLDERS for inner in ("", "certs"))
+_CONFIG_FOLDERS: Final = tuple(
+    f"{folder}/{inner}" for folder in bitnami.CONFIG_FOLDERS for inner in ("", "certs")
+)
 """Bitnami's image looks for stores and a JAAS file in these folders."""
 _STOCK_FILE: Final = re.compile(
     r"((/opt(/bitnami)?)?/kafka/config|/etc/kafka)/((kraft|docker)/)?server\.properties"
@@ -80,7 +82,9 @@ def read_node(
     try:
         request = _request(start, node, unread)
         unread += _unknown_values(variables, request, overrides, node)
-        known_overrides = {key: it for key, it in request.overrides.items() if UNKNOWN not in it.text}
+        known_overrides = {
+            key: setting for key, setting in request.overrides.items() if UNKNOWN not in setting.text
+        }
         _read_settings(node, replace(request, overrides=known_overrides), _known_only(variables), overrides)
     except (ConfigError, ValueError) as error:
         node.problems += node.files.explained(error)
@@ -111,24 +115,28 @@ def _read_settings(
         files.copy_folder(folder)
     # The image's reading fills in logins and stores for the listeners, so it must see those of `--set`.
     stated = {
-        key: it for key, it in overrides.items() if key in {*_LISTENERS, "listener.security.protocol.map"}
+        key: setting
+        for key, setting in overrides.items()
+        if key in {*_LISTENERS, "listener.security.protocol.map"}
     }
     # It would also look for data in the container's directory, which may exist on this machine.
     nowhere = dict.fromkeys(_DIRECTORIES, Setting(str(files.root / "data"), "dev"))
     request = replace(request, overrides={**request.overrides, **stated, **nowhere})
     container = read_container(request, _environment(variables, files))
-    given = {key: it for key, it in container.start.given.items() if key not in overrides}
+    given = {key: setting for key, setting in container.start.given.items() if key not in overrides}
     given = with_resolved_references(given, variables, files)
-    node.ignored += [_name_of(key, it) for key, it in given.items() if not _is_known(key)]
-    node.given = with_own_paths({key: it for key, it in given.items() if _is_known(key)}, files) | dict(
-        overrides
-    )
+    node.ignored += [_name_of(key, setting) for key, setting in given.items() if not _is_known(key)]
+    node.given = with_own_paths(
+        {key: setting for key, setting in given.items() if _is_known(key)}, files
+    ) | dict(overrides)
     node.zookeeper = container.zookeeper
     node.node_id = _node_id(node.given)
     node.roles = parse_roles(text_of(node.given, "process.roles") or "broker,controller")
     node.topics = parse_topics(variables)
     mechanisms = bitnami.scram_mechanisms(node.given)
-    node.users = [initial_user(*user, each) for user in container.users.items() for each in mechanisms]
+    node.users = [
+        initial_user(*user, mechanism) for user in container.users.items() for mechanism in mechanisms
+    ]
     node.warnings += map(files.inside, container.warnings)
     node.monitoring += map(files.inside, container.monitoring)
 
@@ -140,7 +148,7 @@ def _with_host(text: str, node: ServiceNode) -> str:
 
 def _known_only(variables: Mapping[str, str]) -> dict[str, str]:
     """Java's options keep their known words. They name only files, and a missing file opens nothing."""
-    options = " ".join(each for each in variables.get("KAFKA_OPTS", "").split() if UNKNOWN not in each)
+    options = " ".join(option for option in variables.get("KAFKA_OPTS", "").split() if UNKNOWN not in option)
     return {name: text for name, text in variables.items() if UNKNOWN not in text} | {"KAFKA_OPTS": options}
 
 
@@ -148,7 +156,9 @@ def _unknown_values(
     variables: Mapping[str, str], request: StartRequest, overrides: Mapping[str, Setting], node: ServiceNode
 ) -> Iterator[str]:
     """Add a problem for each key that only a run could tell. Yields the unknown variables without a key."""
-    unknown = {key: f"--override {key}" for key, each in request.overrides.items() if UNKNOWN in each.text}
+    unknown = {
+        key: f"--override {key}" for key, setting in request.overrides.items() if UNKNOWN in setting.text
+    }
     for name in (name for name, text in variables.items() if UNKNOWN in text):
         unknown |= dict.fromkeys(keys_of(name), name)
         if bitnami.is_own_variable(name) or re.fullmatch(r"KAFKA_(SSL_\w+_(FILENAME|CREDENTIALS))", name):
@@ -179,12 +189,14 @@ def _request(start: Command | None, node: ServiceNode, unread: list[str]) -> Sta
     """The file and the overrides of `kafka-server-start`. Adds to `unread` what only a run could tell."""
     if start is None or start.program != "kafka-server-start":
         return StartRequest()
-    arguments = [_with_host(each, node) for each in start.arguments if each != "-daemon"]
+    arguments = [_with_host(argument, node) for argument in start.arguments if argument != "-daemon"]
     written, *flags = arguments or [UNKNOWN]
-    if any(UNKNOWN in each.partition("=")[0] for each in flags):
+    if any(UNKNOWN in flag.partition("=")[0] for flag in flags):
         unread.append("some arguments of kafka-server-start")
     assignments = [
-        each for each in flags_of(flags).get("override", []) if UNKNOWN not in each.partition("=")[0]
+        override
+        for override in flags_of(flags).get("override", [])
+        if UNKNOWN not in override.partition("=")[0]
     ]
     overrides = from_assignments(assignments, "--override")
     vendor = vendor_of(node.service.image)

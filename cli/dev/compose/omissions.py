@@ -13,9 +13,9 @@ _MOST_NAMES: Final = 12
 
 def omission_lines(services: Sequence[KnownService], nodes: Sequence[ServiceNode]) -> Iterator[str]:
     """Each omission once, however many services have it."""
-    if others := [each.service.name for each in services if each.kind is Kind.OTHER]:
+    if others := [known.service.name for known in services if known.kind is Kind.OTHER]:
         yield f"services left out: {_listed(others)}"
-    if needless := [each.service.name for each in services if each.kind is Kind.ZOOKEEPER]:
+    if needless := [known.service.name for known in services if known.kind is Kind.ZOOKEEPER]:
         yield f"services not needed: {_listed(needless)}"
     programs = [
         f"{program} ({service.name})"
@@ -25,17 +25,17 @@ def omission_lines(services: Sequence[KnownService], nodes: Sequence[ServiceNode
     ]
     if programs:
         yield f"commands not run: {_listed(programs)}"
-    if ignored := [name for each in nodes for name in each.ignored]:
+    if ignored := [name for node in nodes for name in node.ignored]:
         yield f"unknown settings, ignored: {_listed(ignored)}"
-    if unset := sorted(name for each in nodes for name in each.service.unset):
+    if unset := sorted(name for node in nodes for name in node.service.unset):
         yield f"variables not set, and therefore empty: {_listed(unset)}"
-    yield from dict.fromkeys(warning for each in nodes for warning in each.warnings)
+    yield from dict.fromkeys(warning for node in nodes for warning in node.warnings)
 
 
 def unserved_ports(services: Sequence[KnownService], named: Collection[int]) -> Iterator[str]:
     """The published ports of Kafka's services, other than the `named` ports that are served or closed."""
     ports: list[str] = []
-    for service in (each.service for each in services if each.kind is not Kind.OTHER):
+    for service in (known.service for known in services if known.kind is not Kind.OTHER):
         with suppress(OperationError):  # such a service does not run here, so its mistakes stop nothing
             ports += [f"{port} ({service.name})" for port in service.published_ports if port not in named]
     if ports:

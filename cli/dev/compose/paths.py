@@ -45,7 +45,7 @@ def with_resolved_references(
         if setting.unreadable and setting.unreadable != given[key].unreadable:
             reader.refuse(key, setting.unreadable)
     reader.finish()
-    return {key: each for key, each in reader.unread.items() if not key.startswith("config.providers")}
+    return {key: setting for key, setting in reader.unread.items() if not key.startswith("config.providers")}
 
 
 def with_own_paths(given: Mapping[str, Setting], files: ContainerFiles) -> dict[str, Setting]:
@@ -90,7 +90,8 @@ def _with_own_options(
         return str(files.locate(re.sub(r"(?i)^file:", "", text), origin))
 
     return [
-        replace(it, options={name: own(name, text) for name, text in it.options.items()}) for it in modules
+        replace(module, options={name: own(name, text) for name, text in module.options.items()})
+        for module in modules
     ]
 
 

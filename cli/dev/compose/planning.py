@@ -72,17 +72,20 @@ def _refuse_other_layouts(options: DevOptions) -> None:
 def _prepare(
     services: Sequence[KnownService], options: DevOptions, directory: Path, say: Say, forks: ForkServer | None
 ) -> list[PreparedCluster]:
-    of_nodes = [each for each in services if each.kind is Kind.NODE]
+    of_nodes = [known for known in services if known.kind is Kind.NODE]
     if len(of_nodes) > MAX_NODES:
         raise ConfigError(f"the file has more than {MAX_NODES} Kafka services. Choose some with --service.")
-    assignments = read_assignments(options.assignments, [each.service.name for each in of_nodes], _OWN_KEYS)
-    nodes = [read_node(it, services, directory, _overrides(assignments, it.service.name)) for it in of_nodes]
-    clusters = form_clusters(nodes, [each.service for each in services if each.kind is Kind.ZOOKEEPER])
+    assignments = read_assignments(options.assignments, [known.service.name for known in of_nodes], _OWN_KEYS)
+    nodes = [
+        read_node(known_node, services, directory, _overrides(assignments, known_node.service.name))
+        for known_node in of_nodes
+    ]
+    clusters = form_clusters(nodes, [known.service for known in services if known.kind is Kind.ZOOKEEPER])
     hosts = set(_host_names(services))
-    verdicts = [try_cluster(each, hosts) for each in clusters]
-    closed = [line for each in verdicts for line in each.closed]
+    verdicts = [try_cluster(cluster, hosts) for cluster in clusters]
+    closed = [line for verdict in verdicts for line in verdict.closed]
     notes = list(omission_lines(services, nodes))
-    if all(each.listeners is None for each in verdicts):
+    if all(verdict.listeners is None for verdict in verdicts):
         for line in notes:
             say(line)
         raise ConfigError(*closed)
@@ -94,9 +97,16 @@ def _prepare(
     ]
 
     def draft_at(address: str) -> ClusterDraft | None:
-        return next((each for each in drafts if each.cluster is cluster_at(address, clusters)), None)
+        return next(
+            (
+                cluster_draft
+                for cluster_draft in drafts
+                if cluster_draft.cluster is cluster_at(address, clusters)
+            ),
+            None,
+        )
 
-    named_ports = [port for each in verdicts for port in each.ports]
+    named_ports = [port for verdict in verdicts for port in verdict.ports]
     for http in _http_services(services, options):
         named_ports.append(http.published)
         if (draft := draft_at(http.cluster_address) if http.port or http.obstacle else drafts[0]) is None:
@@ -110,32 +120,33 @@ def _prepare(
             if draft := draft_at(service.name if kind is Kind.NODE else address):
                 draft.declare(resource)
     prepared = [
-        each.finish(directory, forks, is_applied=each is drafts[0] and bool(options.files)) for each in drafts
+        cluster_draft.finish(directory, forks, is_applied=cluster_draft is drafts[0] and bool(options.files))
+        for cluster_draft in drafts
     ]
     first = f"http://{HOST}:{prepared[0].cluster.plan.nodes[0].node_port}/metrics"
     instead = first if len(nodes) == 1 else f"{first}, and that path at each node's http address,"
-    notes += monitoring_warnings((name for each in nodes for name in each.monitoring), instead)
+    notes += monitoring_warnings((name for node in nodes for name in node.monitoring), instead)
     notes += unserved_ports(services, named_ports)
-    warnings = [*(line for each in verdicts for line in each.warnings), *closed]
+    warnings = [*(line for verdict in verdicts for line in verdict.warnings), *closed]
     if options.container_host is not None:
         warnings += _container_lines(drafts)
-    for line in (*notes, *(f"warning: {each}" for each in warnings)):
+    for line in (*notes, *(f"warning: {warning}" for warning in warnings)):
         say(line)
     return prepared
 
 
 def _host_names(services: Sequence[KnownService]) -> Iterator[str]:
-    for each in services:
+    for known in services:
         with suppress(OperationError):  # a mistake in another service does not concern Kafka
-            yield from each.service.host_names
+            yield from known.service.host_names
 
 
 def _container_lines(drafts: Sequence[ClusterDraft]) -> Iterator[str]:
-    if opened := ", ".join(port for each in drafts for port in each.opened):
+    if opened := ", ".join(port for draft in drafts for port in draft.opened):
         yield f"--container-host: anyone who can reach this machine can reach these ports: {opened}"
     else:
         yield "--container-host: opens no port, since the file has no listener that containers could use here"
-    if kept := ", ".join(dict.fromkeys(part for each in drafts for part in each.kept_local)):
+    if kept := ", ".join(dict.fromkeys(part for draft in drafts for part in draft.kept_local)):
         yield f"--container-host: these stay on loopback, since they would admit anybody: {kept}"
 
 
@@ -154,7 +165,7 @@ def _http_services(services: Sequence[KnownService], options: DevOptions) -> lis
     """The file's registries and proxies. A flag moves the first of its kind, or adds one."""
     found = []
     for kind, flag in _FLAGS.items():
-        of_kind = [read_http_service(each) for each in services if each.kind is kind]
+        of_kind = [read_http_service(known) for known in services if known.kind is kind]
         is_missing = kind is Kind.REGISTRY and options.has_schemas and not of_kind
         given = options.registry_port if kind is Kind.REGISTRY else options.rest_port
         port = 0 if given is None and is_missing else given
@@ -164,4 +175,4 @@ def _http_services(services: Sequence[KnownService], options: DevOptions) -> lis
             first = of_kind[0] if of_kind else HttpService(flag, kind, "", port)
             of_kind[:1] = [first._replace(published=port, is_flagged=True)]
         found += of_kind
-    return sorted(found, key=lambda each: not each.published)  # fixed ports are claimed first
+    return sorted(found, key=lambda service: not service.published)  # fixed ports are claimed first

@@ -14,7 +14,7 @@ from kraft.server.config.values import parse_items
 
 def registry_users(service: Service, variables: Mapping[str, str]) -> str:
     """The value of `schema.registry.jaas.config`. Raises ValueError for logins that `dev` cannot keep."""
-    options = " ".join(variables.get(each, "") for each in ("KAFKA_OPTS", "SCHEMA_REGISTRY_OPTS"))
+    options = " ".join(variables.get(variable, "") for variable in ("KAFKA_OPTS", "SCHEMA_REGISTRY_OPTS"))
     if not (paths := re.findall(r"""-Djava\.security\.auth\.login\.config==?["']?([^\s"']+)""", options)):
         raise ValueError("SCHEMA_REGISTRY_OPTS names no JAAS file.")
     realm = variables.get("SCHEMA_REGISTRY_AUTHENTICATION_REALM", "")
@@ -23,7 +23,7 @@ def registry_users(service: Service, variables: Mapping[str, str]) -> str:
     except NotTextError as error:
         raise ValueError(f"cannot read {paths[-1]}: {error}. Save it as UTF-8.") from None
     modules = parse_sections(jaas).get(realm, [])
-    if [each.name for each in modules] != ["PropertyFileLoginModule"] or "file" not in modules[0].options:
+    if [module.name for module in modules] != ["PropertyFileLoginModule"] or "file" not in modules[0].options:
         raise ValueError(
             f"the section {realm} of {paths[-1]} is not one PropertyFileLoginModule with a file."
         )
@@ -31,7 +31,7 @@ def registry_users(service: Service, variables: Mapping[str, str]) -> str:
     users = {}
     logins = decode_properties(_content(service, modules[0].options["file"]))
     for name, line in parse_properties(logins, "").items():
-        password, *roles = (each.strip() for each in line.text.split(","))
+        password, *roles = (part.strip() for part in line.text.split(","))
         # As in Jetty, `**` is any user, and `*` any role that the server defines, of which it has none.
         if "**" in allowed or (allowed - {"*"}) & set(roles):
             users[f"user_{name}"] = _usable(password, name)

@@ -65,7 +65,9 @@ def read_script(commands: Sequence[Command]) -> Script:
             flags = flags_of(command.arguments)
             address = _last(flags, "bootstrap-server") or _last(flags, "zookeeper")
             try:
-                script.declared += [Declared(address, each) for each in _resources(command.program, flags)]
+                script.declared += [
+                    Declared(address, resource) for resource in _resources(command.program, flags)
+                ]
             except ValueError:
                 script.left_out.append(command.program.replace(UNKNOWN, "…"))
     return script
@@ -103,12 +105,12 @@ def _written_file(command: Command) -> WrittenFile | None:
 
 
 def _copied_files(command: Command) -> list[CopiedFiles]:
-    paths = [each for each in command.arguments if not each.startswith("-")]
-    are_known = all(each.startswith("/") and UNKNOWN not in each for each in paths)
-    is_recursive = any(re.fullmatch(r"-\w*[raR]\w*", each) for each in command.arguments)
+    paths = [argument for argument in command.arguments if not argument.startswith("-")]
+    are_known = all(path.startswith("/") and UNKNOWN not in path for path in paths)
+    is_recursive = any(re.fullmatch(r"-\w*[raR]\w*", argument) for argument in command.arguments)
     if command.program not in {"cp", "ln"} or not are_known or is_recursive:
         return []
-    return [CopiedFiles(each, paths[-1], command.is_certain) for each in paths[:-1]]
+    return [CopiedFiles(path, paths[-1], command.is_certain) for path in paths[:-1]]
 
 
 def _unescaped(text: str) -> str:
@@ -136,7 +138,10 @@ def _resources(program: str, flags: Mapping[str, list[str]]) -> list[FirstTopic 
     if program == "kafka-topics" and "create" in flags and "replica-assignment" not in flags:
         return [_topic(flags)]
     if program == "kafka-storage":
-        return [parse_credential(_known(each)) for each in flags.get("add-scram", []) + flags.get("S", [])]
+        return [
+            parse_credential(_known(credential))
+            for credential in flags.get("add-scram", []) + flags.get("S", [])
+        ]
     if program == "kafka-configs" and "add-config" in flags:
         return list(_users(flags))
     raise ValueError(program)
@@ -145,8 +150,8 @@ def _resources(program: str, flags: Mapping[str, list[str]]) -> list[FirstTopic 
 def _topic(flags: Mapping[str, list[str]]) -> FirstTopic:
     if not _TOPIC_NAME.fullmatch(name := _last(flags, "topic")):
         raise ValueError(name)
-    partitions, factor = (int(_last(flags, each) or -1) for each in ("partitions", "replication-factor"))
-    configs = dict(_known(each).split("=", 1) for each in flags.get("config", []))
+    partitions, factor = (int(_last(flags, flag) or -1) for flag in ("partitions", "replication-factor"))
+    configs = dict(_known(config).split("=", 1) for config in flags.get("config", []))
     return FirstTopic(name, partitions, factor, configs)
 
 

@@ -66,9 +66,9 @@ def unread_commands(known: KnownService) -> Iterator[str]:
 def unread_files(known: KnownService, files: ContainerFiles, others: Sequence[KnownService]) -> Iterator[str]:
     """The files that the image would read or run, and whose content `dev` does not know."""
     service = known.service
-    yield from (f"the file {_shown(each)}" for each in files.unknown() if _NAMES_SETTINGS.search(each))
+    yield from (f"the file {_shown(path)}" for path in files.unknown() if _NAMES_SETTINGS.search(path))
     for path in filter(_SCRIPT_OF_IMAGE.fullmatch, service.mounts):
-        if not any(path in each for each in service.command_line):
+        if not any(path in word for word in service.command_line):
             yield f"the script {path}"
     for path in SETTINGS_FILES:
         if files.copy(path) is None and _is_expected(service, path, others):
@@ -87,8 +87,8 @@ def _is_expected(service: Service, path: str, others: Sequence[KnownService]) ->
     origin = service.origins.get(point)
     if point == path or (mount is not None and posixpath.lexists(mount)):
         return True
-    writers = (each.service for each in others if each.kind not in {Kind.NODE, Kind.ZOOKEEPER})
-    return origin is not None and any(each.writes_to(origin) for each in writers)
+    writers = (known.service for known in others if known.kind not in {Kind.NODE, Kind.ZOOKEEPER})
+    return origin is not None and any(writer.writes_to(origin) for writer in writers)
 
 
 def _may_change_settings(command: Command, *, is_read: bool) -> bool:

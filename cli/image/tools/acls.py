@@ -74,7 +74,8 @@ def main(arguments: list[str]) -> int:
             stored = await list_acls(target)
             if options.list:
                 _list(
-                    [it for it in stored if not resources or any(r.selects(it) for r in resources)], options
+                    [acl for acl in stored if not resources or any(r.selects(acl) for r in resources)],
+                    options,
                 )
             for resource, entries in wanted.items():
                 if options.add:
@@ -111,7 +112,10 @@ def _read_options(parser: ToolParser, arguments: list[str]) -> argparse.Namespac
             parser.error("The --idempotent option is only available if --producer is set")
     if options.add and options.resource_pattern_type in {"any", "match"}:
         parser.error("--add needs the pattern type literal or prefixed")
-    if any(":" not in it for it in (*options.principal, *options.allow_principal, *options.deny_principal)):
+    if any(
+        ":" not in principal
+        for principal in (*options.principal, *options.allow_principal, *options.deny_principal)
+    ):
         parser.error("write a principal as type:name, such as User:alice")
     return options
 
@@ -159,7 +163,7 @@ def _wanted(
 
 
 def _operations(options: argparse.Namespace, resource_type: str) -> set[str]:
-    roles = [each for each in ROLES if getattr(options, each)]
+    roles = [role for role in ROLES if getattr(options, role)]
     if not roles:
         return set(options.operation or ["all"])
     if resource_type == "cluster" and options.idempotent:
@@ -199,13 +203,15 @@ async def _add(target: Target, resource: Resource, entries: Iterable[Entry], sto
             new.append(entry)
     if new:
         print(f"Adding ACLs for resource `{resource}`: \n {_lines(new)}\n")
-        await create_acls(target, [each.on(resource) for each in new])
+        await create_acls(target, [entry.on(resource) for entry in new])
 
 
 async def _remove(
     target: Target, resource: Resource, entries: Collection[Entry], stored: Iterable[Acl]
 ) -> None:
-    if found := [it for it in stored if resource.selects(it) and (not entries or _entry_of(it) in entries)]:
+    if found := [
+        acl for acl in stored if resource.selects(acl) and (not entries or _entry_of(acl) in entries)
+    ]:
         await apply_acl_deletion(target, found)
 
 
@@ -222,7 +228,7 @@ def _entry_of(acl: Acl) -> Entry:
 
 
 def _lines(entries: Iterable[Entry]) -> str:
-    return "\n".join(f"\t{each}" for each in entries)
+    return "\n".join(f"\t{entry}" for entry in entries)
 
 
 def _constant(word: str) -> str:

@@ -22,14 +22,18 @@ _MECHANISMS: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
 async def describe(target: Target, entity: Entity) -> None:
     """Print the quotas of the entities that have exactly these types, and the users' credentials."""
-    for each in await quotas.list_quotas(target, _holder(entity)):
-        if each.entity.names.keys() == {_TYPES[kind] for kind in entity}:
-            limits = ", ".join(f"{key}={java_double(limit)}" for key, limit in each.limits.items())
-            print(f"Quota configs for {', '.join(_labels(each.entity))} are {limits}")
+    for quota in await quotas.list_quotas(target, _holder(entity)):
+        if quota.entity.names.keys() == {_TYPES[kind] for kind in entity}:
+            limits = ", ".join(f"{key}={java_double(limit)}" for key, limit in quota.limits.items())
+            print(f"Quota configs for {', '.join(_labels(quota.entity))} are {limits}")
     if list(entity) == ["users"] and entity["users"] != "":
-        for user, credentials in groupby(await users.list_credentials(target), lambda each: each.user):
+        for user, credentials in groupby(
+            await users.list_credentials(target), lambda credential: credential.user
+        ):
             if entity["users"] in (None, user):
-                listed = ", ".join(f"{each.mechanism}=iterations={each.iterations}" for each in credentials)
+                listed = ", ".join(
+                    f"{credential.mechanism}=iterations={credential.iterations}" for credential in credentials
+                )
                 print(f"SCRAM credential configs for user-principal '{user}' are {listed}")
 
 
@@ -80,4 +84,7 @@ def _holder(entity: Entity) -> QuotaHolder:
 
 def _labels(holder: QuotaHolder) -> list[str]:
     nouns = {kind.replace("user", "user-principal"): name for kind, name in holder.names.items()}
-    return [f"the default {noun}" if it == DEFAULT_NAME else f"{noun} '{it}'" for noun, it in nouns.items()]
+    return [
+        f"the default {noun}" if entity_name == DEFAULT_NAME else f"{noun} '{entity_name}'"
+        for noun, entity_name in nouns.items()
+    ]

@@ -36,12 +36,12 @@ async def _unregister(target: Target, broker_id: int) -> None:
 
 
 def _nodes(cluster: DescribeClusterResponse) -> str:
-    rack_width = max((len(each.rack) for each in cluster.brokers if each.rack), default=10)
+    rack_width = max((len(broker.rack) for broker in cluster.brokers if broker.rack), default=10)
     widths = {"ID": 10, "HOST": -1, "PORT": 10, "RACK": rack_width}
-    rows = [(each.broker_id, each.host, each.port, each.rack or "null") for each in cluster.brokers]
+    rows = [(broker.broker_id, broker.host, broker.port, broker.rack or "null") for broker in cluster.brokers]
     if cluster.endpoint_type == CONTROLLERS:
         return table(widths | {"ENDPOINT_TYPE": 15}, ((*row, "controller") for row in rows))
-    states = ("fenced" if each.is_fenced else "unfenced" for each in cluster.brokers)
+    states = ("fenced" if broker.is_fenced else "unfenced" for broker in cluster.brokers)
     return table(
         widths | {"STATE": 10, "ENDPOINT_TYPE": 15},
         ((*row, state, "broker") for row, state in zip(rows, states, strict=True)),

@@ -80,7 +80,7 @@ def main(arguments: list[str]) -> int:
 
 def _read_options(parser: ToolParser, arguments: list[str]) -> argparse.Namespace:
     parser.add_connection()
-    parser.add_switches("describe", "alter", "all", *(f"{each[:-1]}-defaults" for each in _WITH_DEFAULT))
+    parser.add_switches("describe", "alter", "all", *(f"{kind[:-1]}-defaults" for kind in _WITH_DEFAULT))
     parser.add_argument("--entity-type", action="append", default=[], choices=_SHORT_FLAGS.values())
     parser.add_lists("entity-name", "delete-config")
     parser.add_argument("--entity-default", dest="entity_name", action="append_const", const="")
@@ -154,20 +154,21 @@ async def _describe(target: Target, kind: str, wanted: str | None, *, shows_all:
         )
         (result,) = (await asking).results
         check(result.error_code, result.error_message, needs="DESCRIBE_CONFIGS")
-        for each in sorted(result.configs, key=lambda entry: entry.name):
-            if shows_all or each.config_source == _OWN_SOURCE[scope]:
+        for config in sorted(result.configs, key=lambda entry: entry.name):
+            if shows_all or config.config_source == _OWN_SOURCE[scope]:
                 synonyms = ", ".join(
-                    f"{_SOURCES.get(it.source, 'UNKNOWN')}:{_assignment(it.name, it.value)}"
-                    for it in each.synonyms
+                    f"{_SOURCES.get(synonym.source, 'UNKNOWN')}:{_assignment(synonym.name, synonym.value)}"
+                    for synonym in config.synonyms
                 )
-                sensitive = str(each.is_sensitive).lower()
-                print(f"  {_assignment(each.name, each.value)} sensitive={sensitive} synonyms={{{synonyms}}}")
+                sensitive = str(config.is_sensitive).lower()
+                assignment = _assignment(config.name, config.value)
+                print(f"  {assignment} sensitive={sensitive} synonyms={{{synonyms}}}")
 
 
 async def _names(target: Target, kind: str) -> list[str]:
     names = await all_names(target, _SCOPES[kind])
     if kind == "groups":
-        return sorted({*names, *(each.group_id for each in (await list_groups(target, lag=False)).groups)})
+        return sorted({*names, *(group.group_id for group in (await list_groups(target, lag=False)).groups)})
     return [*names, ""] if kind == "brokers" else names
 
 

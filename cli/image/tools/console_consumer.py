@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _FIELDS: Final = ("partition", "offset", "headers", "key", "value")
 _FORMATTER_KEYS: Final = frozenset(
     {
-        *(f"print.{each}" for each in ("timestamp", *_FIELDS)),
+        *(f"print.{field}" for field in ("timestamp", *_FIELDS)),
         "key.separator",
         "line.separator",
         "headers.separator",
@@ -146,13 +146,15 @@ async def _print_records(
             records = await reader.poll(
                 min(_POLL_SECONDS, max(0, deadline - now())), min(most, _POLL_RECORDS)
             )
-            for each in records:
-                if _is_on(formatting, "timestamp") and each.topic not in timestamp_types:
-                    timestamp_types[each.topic] = await _timestamp_type(target, each.topic)
+            for record in records:
+                if _is_on(formatting, "timestamp") and record.topic not in timestamp_types:
+                    timestamp_types[record.topic] = await _timestamp_type(target, record.topic)
                 try:
-                    sys.stdout.buffer.write(line_of(each, formatting, timestamp_types.get(each.topic, "")))
+                    sys.stdout.buffer.write(
+                        line_of(record, formatting, timestamp_types.get(record.topic, ""))
+                    )
                 except struct.error:
-                    reason = f"the record at offset {each.offset} does not have the size of a number"
+                    reason = f"the record at offset {record.offset} does not have the size of a number"
                     if not options.skip_message_on_error:
                         raise invalid(reason, "Choose another deserializer.") from None
                     complain(reason)

@@ -44,7 +44,7 @@ def main(arguments: list[str]) -> int:
         listed = []
         if options.list or options.all_groups:
             listed = list(filter(is_of_consumers, await complete_groups(target)))
-        names = sorted({*options.group, *(each.group_id for each in listed)})
+        names = sorted({*options.group, *(group.group_id for group in listed)})
         if options.list:
             _list(listed, options)
         elif options.describe:
@@ -88,20 +88,20 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
 
 
 def _words(text: str | None) -> set[str]:
-    return {each.strip().lower() for each in text.split(",")} if text else set()
+    return {word.strip().lower() for word in text.split(",")} if text else set()
 
 
 def _list(groups: Sequence[GroupDetails], options: argparse.Namespace) -> None:
     if options.state is None and options.type is None:
-        for each in groups:
-            print(each.group_id)
+        for group in groups:
+            print(group.group_id)
         return
     states = _words(options.state)
     types = _words(options.type)
     rows = [
-        {"GROUP": each.group_id, "TYPE": each.type.capitalize(), "STATE": each.state}
-        for each in groups
-        if (not states or each.state.lower() in states) and (not types or each.type in types)
+        {"GROUP": group.group_id, "TYPE": group.type.capitalize(), "STATE": group.state}
+        for group in groups
+        if (not states or group.state.lower() in states) and (not types or group.type in types)
     ]
     widths = {"GROUP": max([15, *(len(row["GROUP"]) for row in rows)]) + 10}
     widths |= {name: 20 for name in ("TYPE", "STATE") if getattr(options, name.lower()) is not None}
@@ -117,7 +117,7 @@ async def _delete(target: Target, names: Sequence[str]) -> None:
             if error.kind not in _REFUSALS:
                 raise
             refused[name] = _REFUSALS[error.kind]
-    deleted = ", ".join(f"'{each}'" for each in names if each not in refused)
+    deleted = ", ".join(f"'{name}'" for name in names if name not in refused)
     if not refused:
         print(f"Deletion of requested consumer groups ({deleted}) was successful.")
         return
@@ -135,4 +135,9 @@ async def _delete_offsets(target: Target, name: str, topics: Sequence[str]) -> N
     _, partitions = await named_partitions(target, topics)
     await delete_offsets(target, name, partitions)
     print(f"Request succeeded for deleting offsets from group {name}.\n")
-    print(table({"TOPIC": -15, "PARTITION": 10, "STATUS": 15}, ((*it, "Successful") for it in partitions)))
+    print(
+        table(
+            {"TOPIC": -15, "PARTITION": 10, "STATUS": 15},
+            ((*partition, "Successful") for partition in partitions),
+        )
+    )

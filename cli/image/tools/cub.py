@@ -34,7 +34,7 @@ def main(arguments: list[str]) -> int:
                     return 0
                 return len(target.cluster.brokers)
 
-            found = await repeat_until(count, lambda each: each >= options.brokers, deadline - now())
+            found = await repeat_until(count, lambda number: number >= options.brokers, deadline - now())
         if found < options.brokers:
             return complain(f"Expected {options.brokers} brokers but found only {found}.")
         return 0

@@ -22,8 +22,8 @@ def main(arguments: list[str]) -> int:
     async def work(target: Target) -> None:
         cuts = read_partitions(options.offset_json_file, _Cut)
         print("Executing records delete operation\nRecords delete operation completed:")
-        for each in cuts:
-            print(f"partition: {each.topic}-{each.partition}\t{await _outcome(target, each)}")
+        for cut in cuts:
+            print(f"partition: {cut.topic}-{cut.partition}\t{await _outcome(target, cut)}")
 
     return run_connected(options, work)
 

@@ -52,8 +52,8 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
     path_wait.add_argument("path")
     wait.add_argument("host")
     wait.add_argument("port", type=int)
-    for each in (path_wait, wait):
-        each.add_argument("seconds", type=float)
+    for waiting_parser in (path_wait, wait):
+        waiting_parser.add_argument("seconds", type=float)
     return parser.parse_args(arguments)
 
 

@@ -36,7 +36,9 @@ async def entered(
         request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
         cluster = await retry_while_unavailable(first, lambda: _described(first, request))
     active = [
-        str(Address(it.host, it.port)) for it in cluster.brokers if it.broker_id == cluster.controller_id
+        str(Address(broker.host, broker.port))
+        for broker in cluster.brokers
+        if broker.broker_id == cluster.controller_id
     ]
     target = Target(of_connections(settings | {ADDRESS: active[0]} if active else settings))
     async with target.cluster:

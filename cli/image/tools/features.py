@@ -13,10 +13,10 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("command", choices=["describe"])
 
     async def work(target: Target) -> None:
-        for each in (await list_features(target)).features:
+        for feature in (await list_features(target)).features:
             print(
-                f"Feature: {each.name:<40}  SupportedMinVersion: {each.min_level:<15}  "
-                f"SupportedMaxVersion: {each.max_level:<15}  FinalizedVersionLevel: {each.level:<15}  "
+                f"Feature: {feature.name:<40}  SupportedMinVersion: {feature.min_level:<15}  "
+                f"SupportedMaxVersion: {feature.max_level:<15}  FinalizedVersionLevel: {feature.level:<15}  "
                 f"Epoch: {MISSING}"
             )
 

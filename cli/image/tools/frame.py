@@ -66,9 +66,9 @@ class ToolParser(argparse.ArgumentParser):
 
     def one_of(self, options: argparse.Namespace, names: Sequence[str], noun: str = "action") -> str:
         """The only flag of `names` that is given, or exit."""
-        given = [each for each in names if is_given(options, each)]
+        given = [name for name in names if is_given(options, name)]
         if len(given) != 1:
-            self.error(f"Command must include exactly one {noun}: {', '.join(f'--{each}' for each in names)}")
+            self.error(f"Command must include exactly one {noun}: {', '.join(f'--{name}' for name in names)}")
         return given[0]
 
     def refuse_beside(self, options: argparse.Namespace, name: str, others: Iterable[str]) -> None:
@@ -81,7 +81,10 @@ class ToolParser(argparse.ArgumentParser):
         """Parse the arguments, or exit with one line. Kafka takes `-topic` for `--topic`."""
         flags = self._option_string_actions
         options, unknown = self.parse_known_args(
-            [f"-{each}" if each.startswith("-") and f"-{each}" in flags else each for each in arguments]
+            [
+                f"-{argument}" if argument.startswith("-") and f"-{argument}" in flags else argument
+                for argument in arguments
+            ]
         )
         if unknown:
             # Only a flag is quoted, since a value may be a password.
@@ -135,8 +138,8 @@ def client_settings(options: argparse.Namespace, given: Mapping[str, str] | None
         settings |= {} if has_login else _login_of_java(os.environ)
     # Kafka takes `PLAINTEXT://kafka:9092` and `:9092` too.
     listed = options.bootstrap_server or options.bootstrap_controller
-    servers = (re.sub(r"^\w+://", "", each.strip()) for each in listed.split(","))
-    address = ",".join(f"localhost{each}" if each.startswith(":") else each for each in servers)
+    servers = (re.sub(r"^\w+://", "", server.strip()) for server in listed.split(","))
+    address = ",".join(f"localhost{server}" if server.startswith(":") else server for server in servers)
     return settings | {ADDRESS: checked_address(address, "--bootstrap-server")}
 
 

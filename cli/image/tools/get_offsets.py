@@ -40,11 +40,11 @@ def main(arguments: list[str]) -> int:
         rules = _rules(options)
         topics = await fetch_topics(target)
         chosen = [
-            (topic.name, each.index)
+            (topic.name, partition.index)
             for topic in topics
             if not (topic.internal and options.exclude_internal_topics)
-            for each in topic.partitions
-            if any(pattern.fullmatch(topic.name) and each.index in indexes for pattern, indexes in rules)
+            for partition in topic.partitions
+            if any(pattern.fullmatch(topic.name) and partition.index in indexes for pattern, indexes in rules)
         ]
         if not chosen:
             raise invalid("Could not match any topic-partitions with the specified filters")
@@ -61,7 +61,7 @@ def main(arguments: list[str]) -> int:
 
 def numbers(text: str) -> set[int]:
     """The numbers of a list with commas. Raises ValueError."""
-    return {int(each) for each in text.split(",") if each}
+    return {int(number) for number in text.split(",") if number}
 
 
 def time(text: str) -> int:

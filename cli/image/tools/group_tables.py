@@ -59,51 +59,53 @@ async def _offsets(target: Target, group: GroupDetails, *, is_verbose: bool) -> 
     epochs = {}
     if is_verbose:
         stored = await fetch_offsets(Coordinators(target, CoordinatorType.GROUP), {name: group.type})
-        epochs = {key: each.leader_epoch for key, each in stored.require(name).items()}
-    members = {each.member_id: each for each in group.members}
+        epochs = {key: offset.leader_epoch for key, offset in stored.require(name).items()}
+    members = {group_member.member_id: group_member for group_member in group.members}
 
-    def row(each: PartitionLag) -> _Row:
-        member = members[each.member_ids[0]] if each.member_ids else None
+    def row(progress: PartitionLag) -> _Row:
+        member = members[progress.member_ids[0]] if progress.member_ids else None
         return {
             "GROUP": name,
-            "TOPIC": each.topic,
-            "PARTITION": each.partition,
-            **({"LEADER-EPOCH": epochs.get((each.topic, each.partition))} if is_verbose else {}),
-            "CURRENT-OFFSET": each.committed,
-            "LOG-END-OFFSET": each.end,
+            "TOPIC": progress.topic,
+            "PARTITION": progress.partition,
+            **({"LEADER-EPOCH": epochs.get((progress.topic, progress.partition))} if is_verbose else {}),
+            "CURRENT-OFFSET": progress.committed,
+            "LOG-END-OFFSET": progress.end,
             # Unlike our own lag, Kafka's lag counts deleted records, and may be negative.
-            "LAG": None if each.end is None or each.committed is None else each.end - each.committed,
+            "LAG": None
+            if progress.end is None or progress.committed is None
+            else progress.end - progress.committed,
             "CONSUMER-ID": member and member.member_id,
             "HOST": member and f"/{member.host}",
             "CLIENT-ID": member and member.client_id,
         }
 
-    by_member = sorted(group.offsets, key=lambda each: (not each.member_ids, each.member_ids))
-    return _tight_table([row(each) for each in by_member])
+    by_member = sorted(group.offsets, key=lambda partition: (not partition.member_ids, partition.member_ids))
+    return _tight_table([row(partition) for partition in by_member])
 
 
 async def _members(target: Target, group: GroupDetails, *, is_verbose: bool) -> str:
     described = await _epochs(target, group) if is_verbose else None
-    details = {each.member_id: each for each in described.members} if described else {}
+    details = {member.member_id: member for member in described.members} if described else {}
     rows = []
-    for each in group.members:
-        detail = details.get(each.member_id)
+    for member in group.members:
+        detail = details.get(member.member_id)
         goal = detail.target_assignment.topic_partitions if detail else []
         values = (
             group.group_id,
-            each.member_id,
-            each.instance_id or "",
-            f"/{each.host}",
-            each.client_id,
-            sum(map(len, each.assignment.values())),
+            member.member_id,
+            member.instance_id or "",
+            f"/{member.host}",
+            member.client_id,
+            sum(map(len, member.assignment.values())),
             detail and detail.member_epoch,
-            _assignment(each.assignment.items()),
+            _assignment(member.assignment.items()),
             described and described.assignment_epoch,
             _assignment((topic.topic_name, topic.partitions) for topic in goal),
         )
         rows.append(dict(zip((*_MEMBER_COLUMNS, *_ASSIGNMENT_COLUMNS), values, strict=True)))
     columns = [*_MEMBER_COLUMNS, *(_ASSIGNMENT_COLUMNS if is_verbose else ())]
-    if not any(each.instance_id for each in group.members):
+    if not any(member.instance_id for member in group.members):
         columns.remove("GROUP-INSTANCE-ID")
     widths = {name: _WIDTHS.get(name, 15) for name in columns}
     return table(widths, ([row[name] for name in columns] for row in rows), "" if is_verbose else " ")
@@ -141,7 +143,10 @@ async def _epochs(target: Target, group: GroupDetails) -> ConsumerGroupDescribeR
 
 
 def _assignment(topics: Iterable[tuple[str, Iterable[int]]]) -> str | None:
-    return ";".join(sorted(f"{name}:{','.join(map(str, sorted(each)))}" for name, each in topics)) or None
+    return (
+        ";".join(sorted(f"{name}:{','.join(map(str, sorted(partitions)))}" for name, partitions in topics))
+        or None
+    )
 
 
 def _tight_table(rows: Sequence[_Row]) -> str:

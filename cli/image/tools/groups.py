@@ -21,16 +21,16 @@ def main(arguments: list[str]) -> int:
 
     async def work(target: Target) -> None:
         rows = [
-            (each.group_id, each.type.capitalize(), each.protocol_type)
-            for each in await complete_groups(target)
-            if options.group_type in (None, each.type)
-            and options.protocol in (None, each.protocol_type)
-            and (not options.consumer or is_of_consumers(each))
+            (group.group_id, group.type.capitalize(), group.protocol_type)
+            for group in await complete_groups(target)
+            if options.group_type in (None, group.type)
+            and options.protocol in (None, group.protocol_type)
+            and (not options.consumer or is_of_consumers(group))
         ]
         width = max([20, *(len(text) for row in rows for text in row)])
-        print(*(each.ljust(width) for each in ("GROUP", "TYPE", "PROTOCOL")))
+        print(*(title.ljust(width) for title in ("GROUP", "TYPE", "PROTOCOL")))
         for row in rows:
-            print(*(each.ljust(width) for each in row), "")
+            print(*(cell.ljust(width) for cell in row), "")
 
     return run_connected(options, work)
 

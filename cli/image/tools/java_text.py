@@ -24,7 +24,7 @@ def table(widths: Mapping[str, int], rows: Iterable[Sequence[object]], end: str 
     A column has its fixed width in `widths`. As in Kafka, a column with a negative number grows from that
     width to its longest value. `end` ends each line.
     """
-    texts = [[MISSING if each is None else str(each) for each in row] for row in rows]
+    texts = [[MISSING if cell is None else str(cell) for cell in row] for row in rows]
     fitted = [
         width if width >= 0 else max([-width, *(len(row[index]) for row in texts)])
         for index, width in enumerate(widths.values())

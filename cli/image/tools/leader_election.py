@@ -39,13 +39,15 @@ async def _elect(target: Target, options: argparse.Namespace) -> int:
     planned: list[PlannedElection] = []
     if options.all_topic_partitions:
         planned += (await plan_elections(target, unclean=unclean)).elections
-    for it in named:
-        planned += (await plan_elections(target, [it.topic], [it.partition], unclean=unclean)).elections
+    for listed in named:
+        planned += (
+            await plan_elections(target, [listed.topic], [listed.partition], unclean=unclean)
+        ).elections
     held = (await apply_elections(target, ElectionPlan(unclean, tuple(planned)))).elections
-    obstacles = {f"{each.topic}-{each.partition}": each.obstacle for each in held}
+    obstacles = {f"{election.topic}-{election.partition}": election.obstacle for election in held}
     if elected := [name for name in obstacles if obstacles[name] is None]:
         print(f"Successfully completed leader election ({kind}) for partitions {', '.join(elected)}")
-    if kept := [name for it in named if (name := f"{it.topic}-{it.partition}") not in obstacles]:
+    if kept := [name for listed in named if (name := f"{listed.topic}-{listed.partition}") not in obstacles]:
         print(f"Valid replica already elected for partitions {', '.join(kept)}")
     for name, obstacle in obstacles.items():
         if obstacle:

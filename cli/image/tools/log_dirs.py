@@ -21,7 +21,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--broker-list", type=numbers, metavar="1,2")
     options = parser.read(arguments)
     parser.one_of(options, ("describe",))
-    topics = {each for each in options.topic_list.split(",") if each}
+    topics = {topic for topic in options.topic_list.split(",") if topic}
 
     async def work(target: Target) -> None:
         await fetch_topics(target, ())
@@ -29,11 +29,13 @@ def main(arguments: list[str]) -> int:
         print("Querying brokers for log directories information")
         asked = await ask_log_dirs(target)
         brokers = []
-        for each in ids:
-            if each not in asked.responses:
-                raise asked.failures.get(each) or invalid(f"broker {each} of --broker-list does not exist")
-            directories = [_directory(result, topics) for result in asked.responses[each].results]
-            brokers.append({"broker": each, "logDirs": directories})
+        for broker_id in ids:
+            if broker_id not in asked.responses:
+                raise asked.failures.get(broker_id) or invalid(
+                    f"broker {broker_id} of --broker-list does not exist"
+                )
+            directories = [_directory(result, topics) for result in asked.responses[broker_id].results]
+            brokers.append({"broker": broker_id, "logDirs": directories})
         print(f"Received log directory information from brokers {','.join(map(str, ids))}")
         print(json.dumps({"brokers": brokers, "version": 1}, separators=(",", ":")))
 
@@ -43,14 +45,14 @@ def main(arguments: list[str]) -> int:
 def _directory(result: DescribeLogDirsResponse.DescribeLogDirsResult, topics: Collection[str]) -> object:
     partitions = [
         {
-            "partition": f"{topic.name}-{each.partition_index}",
-            "size": each.partition_size,
-            "offsetLag": each.offset_lag,
-            "isFuture": each.is_future_key,
+            "partition": f"{topic.name}-{partition.partition_index}",
+            "size": partition.partition_size,
+            "offsetLag": partition.offset_lag,
+            "isFuture": partition.is_future_key,
         }
         for topic in result.topics
         if not topics or topic.name in topics
-        for each in topic.partitions
+        for partition in topic.partitions
     ]
     error = "org.apache.kafka.common.errors.KafkaStorageException" if result.error_code else None
     return {"partitions": partitions, "error": error, "logDir": result.log_dir}

@@ -50,17 +50,17 @@ def main(arguments: list[str]) -> int:
 
 def replication(quorum: Quorum, now_ms: int | None) -> list[Sequence[str]]:
     """The table of --replication, with its heading. With `now_ms`, the times are ages."""
-    leader = next(each for each in quorum.voters if each.node_id == quorum.leader_id)
+    leader = next(voter for voter in quorum.voters if voter.node_id == quorum.leader_id)
     nodes = [
         (leader, "Leader"),
-        *((each, "Follower") for each in quorum.voters if each is not leader),
-        *((each, "Observer") for each in quorum.observers),
+        *((voter, "Follower") for voter in quorum.voters if voter is not leader),
+        *((observer, "Observer") for observer in quorum.observers),
     ]
     rows: list[Sequence[str]] = [_REPLICATION]
     for node, role in nodes:
         times = [
-            str(each) if now_ms is None or each < 0 else f"{max(0, now_ms - each)} ms ago"
-            for each in (node.last_fetch_ms, node.last_caught_up_ms)
+            str(time_ms) if now_ms is None or time_ms < 0 else f"{max(0, now_ms - time_ms)} ms ago"
+            for time_ms in (node.last_fetch_ms, node.last_caught_up_ms)
         ]
         directory = id_text(node.directory_id.bytes if node.directory_id else bytes(16))
         lag = leader.log_end_offset - node.log_end_offset
@@ -70,8 +70,8 @@ def replication(quorum: Quorum, now_ms: int | None) -> list[Sequence[str]]:
 
 def status(cluster_id: str | None, quorum: Quorum) -> dict[str, object]:
     """The rows of the output."""
-    leader = next(each for each in quorum.voters if each.node_id == quorum.leader_id)
-    last = min(quorum.voters, key=lambda each: (each.log_end_offset, each is not leader))
+    leader = next(voter for voter in quorum.voters if voter.node_id == quorum.leader_id)
+    last = min(quorum.voters, key=lambda voter: (voter.log_end_offset, voter is not leader))
     is_known = -1 not in (leader.last_caught_up_ms, last.last_caught_up_ms)
     lag_ms = leader.last_caught_up_ms - last.last_caught_up_ms if is_known else -1
     return {

@@ -66,7 +66,7 @@ async def reset(target: Target, names: Sequence[str], options: argparse.Namespac
                 await apply_reset(target, plan)
             for warning in plan.warnings:
                 print(f"WARN: {warning}", file=sys.stderr)
-            rows += ((name, each.topic, each.partition, each.new) for each in plan.changes)
+            rows += ((name, change.topic, change.partition, change.new) for change in plan.changes)
     if options.export:
         has_one_group = len(options.group) == 1
         csv.writer(sys.stdout, lineterminator="\n").writerows(row[has_one_group:] for row in rows)
@@ -92,7 +92,10 @@ async def _plan(target: Target, name: str, options: argparse.Namespace) -> Reset
         return None
     plan = await plan_reset(target, name, goal, options.topic)
     if options.to_current:  # a partition without an offset goes to its end
-        kept = {(it.topic, it.partition): it.new if it.current is None else it.current for it in plan.changes}
+        kept = {
+            (change.topic, change.partition): change.new if change.current is None else change.current
+            for change in plan.changes
+        }
         return await plan_reset(target, name, ToSaved(kept))
     return plan
 

@@ -27,6 +27,6 @@ def read_partitions[Entry: ListedPartition](file: str, entry: type[Entry]) -> li
         entries = msgspec.json.decode(read_text(Path(file)), type=_File[entry]).partitions  # type: ignore[valid-type]
     except msgspec.DecodeError as error:
         raise invalid(f"{file}: {error}") from None
-    if len({(each.topic, each.partition) for each in entries}) < len(entries):  # type: ignore[attr-defined]
+    if len({(partition.topic, partition.partition) for partition in entries}) < len(entries):  # type: ignore[attr-defined]
         raise invalid(f"{file} contains duplicate topic partitions")
     return entries

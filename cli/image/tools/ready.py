@@ -23,9 +23,9 @@ def main(arguments: list[str]) -> int:
     if not port.isdecimal():
         return complain(_USAGE, 2)
     # A listener such as CONTROLLER://broker:9093 is bound to the container's address alone.
-    for each in [host.strip("[]")] if host else ["127.0.0.1", socket.gethostname()]:
+    for candidate in [host.strip("[]")] if host else ["127.0.0.1", socket.gethostname()]:
         with suppress(OSError, OverflowError, UnicodeError):
-            return _ask(each, int(port))
+            return _ask(candidate, int(port))
     return complain(f"no node responds on port {port}. Pass the [HOST:]PORT of its controller listener.")
 
 

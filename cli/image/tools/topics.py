@@ -96,7 +96,7 @@ def _read_options(arguments: list[str]) -> argparse.Namespace:
 
 def replica_lists(text: str) -> list[list[int]]:
     """The brokers of each partition in `1:2,2:3`. Raises ValueError."""
-    return [[int(each) for each in partition.split(":")] for partition in text.split(",")]
+    return [[int(broker_id) for broker_id in partition.split(":")] for partition in text.split(",")]
 
 
 async def _act(target: Target, options: argparse.Namespace) -> None:
@@ -104,12 +104,12 @@ async def _act(target: Target, options: argparse.Namespace) -> None:
         await _create(target, options)
         return
     if options.topic_id:
-        topics = [each for each in await fetch_topics(target) if topic_id_of(each) == options.topic_id]
+        topics = [topic for topic in await fetch_topics(target) if topic_id_of(topic) == options.topic_id]
     else:
         topics = _matching(await fetch_topics(target), options.topic)
-    topics = [each for each in topics if not (each.internal and options.exclude_internal)]
+    topics = [topic for topic in topics if not (topic.internal and options.exclude_internal)]
     if options.list:
-        print("\n".join(each.name for each in topics))
+        print("\n".join(topic.name for topic in topics))
     elif not topics:
         if (options.topic_id or options.topic is not None) and not options.if_exists:
             named = f"TopicId '{options.topic_id}'" if options.topic_id else f"Topic '{options.topic}'"
@@ -132,7 +132,7 @@ def _matching(topics: Sequence[CachedTopic], pattern: str | None) -> list[Cached
     if pattern is None:
         return list(topics)
     compiled = topic_pattern(pattern)
-    return [each for each in topics if compiled.fullmatch(each.name)]
+    return [topic for topic in topics if compiled.fullmatch(topic.name)]
 
 
 async def _create(target: Target, options: argparse.Namespace) -> None:
@@ -171,12 +171,13 @@ def _refuse_extensions(options: argparse.Namespace, configs: Mapping[str, str]) 
 
 
 async def _describe(target: Target, topics: Sequence[CachedTopic], options: argparse.Namespace) -> None:
-    names = [each.name for each in topics]
+    names = [topic.name for topic in topics]
     configs = {
-        each.name: each for each in (await describe_configs(target, ConfigScope.TOPIC, names)).resources
+        resource.name: resource
+        for resource in (await describe_configs(target, ConfigScope.TOPIC, names)).resources
     }
     partitions = await _partitions(target, names, options.partition_size_limit_per_response)
-    filters = {each for each in _FILTERS if is_given(options, each)}
+    filters = {option for option in _FILTERS if is_given(options, option)}
     for topic in topics:
         # Kafka 4 always stores a minimum for the cluster, and so lists that key for each topic.
         overrides = {
@@ -188,9 +189,9 @@ async def _describe(target: Target, topics: Sequence[CachedTopic], options: argp
             print(_topic_line(topic, overrides, partitions[topic.name]))
         min_isr = int(configs[topic.name].values()["min.insync.replicas"])
         if not options.topics_with_overrides:
-            for each in partitions[topic.name]:
-                if not filters or filters & conditions(each, min_isr, target.cluster.brokers):
-                    print(_partition_line(topic, each))
+            for partition in partitions[topic.name]:
+                if not filters or filters & conditions(partition, min_isr, target.cluster.brokers):
+                    print(_partition_line(topic, partition))
 
 
 def conditions(partition: _Partition, min_isr: int, brokers: Container[int]) -> set[str]:
@@ -208,7 +209,7 @@ def conditions(partition: _Partition, min_isr: int, brokers: Container[int]) -> 
 async def _partitions(target: Target, names: Sequence[str], page_size: int) -> dict[str, list[_Partition]]:
     """Only DescribeTopicPartitions has the eligible leader replicas."""
     request = DescribeTopicPartitionsRequest(
-        [DescribeTopicPartitionsRequest.TopicRequest(each) for each in names], page_size
+        [DescribeTopicPartitionsRequest.TopicRequest(name) for name in names], page_size
     )
     partitions: dict[str, list[_Partition]] = {name: [] for name in names}
     while True:
@@ -233,12 +234,12 @@ def _topic_line(
     )
 
 
-def _partition_line(topic: CachedTopic, each: _Partition) -> str:
+def _partition_line(topic: CachedTopic, partition: _Partition) -> str:
     return (
-        f"\tTopic: {topic.name}\tPartition: {each.partition_index}"
-        f"\tLeader: {'none' if each.leader_id < 0 else each.leader_id}"
-        f"\tReplicas: {_ids(each.replica_nodes)}\tIsr: {_ids(each.isr_nodes)}"
-        f"\tElr: {_ids(each.eligible_leader_replicas)}\tLastKnownElr: {_ids(each.last_known_elr)}"
+        f"\tTopic: {topic.name}\tPartition: {partition.partition_index}"
+        f"\tLeader: {'none' if partition.leader_id < 0 else partition.leader_id}"
+        f"\tReplicas: {_ids(partition.replica_nodes)}\tIsr: {_ids(partition.isr_nodes)}"
+        f"\tElr: {_ids(partition.eligible_leader_replicas)}\tLastKnownElr: {_ids(partition.last_known_elr)}"
     )
 
 

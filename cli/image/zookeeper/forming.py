@@ -48,7 +48,9 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     start = node.start
     alone = node_config(start)  # reports all mistakes before the broker registers
     stored = _read_seat(start)
-    has_data = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in (start.directory, *start.log_dirs))
+    has_data = any(
+        os.path.exists(f"{directory}/{META_PROPERTIES}") for directory in (start.directory, *start.log_dirs)
+    )
     draft = Seat(
         secrets.token_hex(16), start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id
     )
@@ -82,9 +84,9 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
 def has_records(log_dirs: Sequence[str]) -> bool:
     """Whether a partition on this broker has records. A directory that cannot be read may have some."""
     try:
-        folders = (each for directory in log_dirs for each in _entries(directory) if each.is_dir())
-        files = (file for each in folders if each.name != LOG_DIRECTORY for file in _entries(each.path))
-        return any(each.name.endswith(".log") and each.stat().st_size for each in files)
+        folders = (entry for directory in log_dirs for entry in _entries(directory) if entry.is_dir())
+        files = (file for folder in folders if folder.name != LOG_DIRECTORY for file in _entries(folder.path))
+        return any(file.name.endswith(".log") and file.stat().st_size for file in files)
     except OSError:
         return True
 
@@ -154,7 +156,9 @@ def _reachable(start: Start, alone: NodeConfig, meeting: Meeting) -> tuple[Start
         own_host = meeting.session.own_host if meeting.session else socket.gethostname()
         host = own_host if bound.is_wildcard else bound.host
     first = _SHARED_PORTS[bound.port % len(_SHARED_PORTS)] if meeting.shares_network else DEFAULT_NODE_PORT
-    port = next(each for each in count(first) if all(each != at.port for at in listeners.values()))
+    port = next(
+        candidate for candidate in count(first) if all(candidate != at.port for at in listeners.values())
+    )
     address = Address(host, port)
     listener = address if address.is_loopback else bound._replace(port=port)
     given = {"advertised.node.listener": default(str(address)), **start.given}

@@ -23,8 +23,8 @@ def bootstrap_servers(connect: str, patience: float) -> str:
             with closing(session), suppress(OSError, msgspec.DecodeError):
                 root = root_of(chroot)
                 entries = filter(None, (session.read(f"{root}/{name}") for name in session.children(root)))
-                brokers = (msgspec.json.decode(each, type=Broker) for each in entries)
-                if addresses := [str(each.for_tools) for each in brokers if each.for_tools]:
+                brokers = (msgspec.json.decode(entry, type=Broker) for entry in entries)
+                if addresses := [str(broker.for_tools) for broker in brokers if broker.for_tools]:
                     return ",".join(addresses)
         if time.monotonic() >= deadline:
             return ""

@@ -75,12 +75,12 @@ class Meeting:
 
         Containers may all come back with new addresses. The first to start then knows no current one.
         """
-        return tuple(sorted(each.address for each in self._others.values()))
+        return tuple(sorted(broker.address for broker in self._others.values()))
 
     @property
     def shares_network(self) -> bool:
         """Whether all brokers have this machine's addresses, as on the host's network."""
-        return self.session.is_local if self.session else all(each.is_loopback for each in self._servers)
+        return self.session.is_local if self.session else all(server.is_loopback for server in self._servers)
 
     def connect(self, *, is_new: bool) -> None:
         """Wait for a session. Raises ConfigError if the broker cannot do without ZooKeeper."""
@@ -156,7 +156,9 @@ class Meeting:
             with suppress(ConfigError):  # a foreign znode does not stop a broker that has its seat
                 registered = self._registered(session, known=self._others)
             self._others = {
-                name: each for name, each in registered.items() if each.seat and not has_rival(own, [each])
+                name: broker
+                for name, broker in registered.items()
+                if broker.seat and not has_rival(own, [broker])
             }
             if has_rival(own, registered.values()):
                 self._wait_for_seat(session, own, None)
@@ -231,10 +233,10 @@ class Meeting:
 
     def _unreachable(self, session: Session, own: Broker, others: list[Broker]) -> Wait | None:
         """The conflict if brokers in separate containers would look for each other on loopback."""
-        brokers = [own, *(each for each in others if each.seat is not None)]
-        if session.is_local or len(brokers) == 1 or any(each.alone_because for each in brokers):
+        brokers = [own, *(broker for broker in others if broker.seat is not None)]
+        if session.is_local or len(brokers) == 1 or any(broker.alone_because for broker in brokers):
             return None
-        if not any(each.address.is_loopback for each in brokers):
+        if not any(broker.address.is_loopback for broker in brokers):
             return None
         reason = (
             "another broker runs, and an inter-broker listener is at localhost, which no other container "
@@ -248,9 +250,9 @@ class Meeting:
         Such a ZooKeeper may never start, so one broker may do without it. All its brokers share a network
         namespace, and with it the names of abstract sockets.
         """
-        if self._is_first or not IS_LINUX or not all(each.is_loopback for each in self._servers):
+        if self._is_first or not IS_LINUX or not all(server.is_loopback for server in self._servers):
             return True
-        cluster = f"{min(each.port for each in self._servers)}{self._chroot}"
+        cluster = f"{min(server.port for server in self._servers)}{self._chroot}"
         with posix.socket.socket(posix.socket.AF_UNIX) as claim, suppress(OSError):
             claim.bind(f"\0kraft-node-zookeeper-{zlib.crc32(os.fsencode(cluster))}")
             claim.detach()  # stays bound until the process ends

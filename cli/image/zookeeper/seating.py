@@ -72,21 +72,21 @@ def seat_of(
 ) -> Seat | Wait:
     """The seat of `own`. `draft` has the ids of the cluster that it would found; None if it must not."""
     origin = _prevailing([own, *others])
-    rivals = [each for each in others if each.seat is not None and each.seat.origin != origin]
-    fellows = [each for each in others if each.seat is not None and each.seat.origin == origin]
+    rivals = [broker for broker in others if broker.seat is not None and broker.seat.origin != origin]
+    fellows = [broker for broker in others if broker.seat is not None and broker.seat.origin == origin]
     if conflict := _conflict(own, fellows):
         return Wait(conflict, is_conflict=True)
-    serving = [each for each in rivals if each.serves_since is not None]
+    serving = [broker for broker in rivals if broker.serves_since is not None]
     if serving and own.serves_since is None:
         return Wait(f"broker {serving[0].node_id} belongs to another cluster, and has yet to stop")
-    seated = [(each.seat, each.address) for each in fellows if each.seat is not None]
+    seated = [(broker.seat, broker.address) for broker in fellows if broker.seat is not None]
     addresses = tuple(sorted(address for _, address in seated))
     if own.seat is not None:
         return replace(own.seat, others=addresses or own.seat.others)
     if seated:
         if not any(map(responds, addresses)):  # sessions outlive their brokers by some seconds
             return Wait(f"no broker responds at {', '.join(map(str, addresses))}. Check the network")
-        taken = (FIRST_GENERATED_ID - 1, *roll.node_ids, *(each.node_id or 0 for each in others))
+        taken = (FIRST_GENERATED_ID - 1, *roll.node_ids, *(broker.node_id or 0 for broker in others))
         node_id = max(taken) + 1 if own.node_id is None else own.node_id
         return replace(seated[0][0], node_id=node_id, is_founder=False, others=addresses)
     if draft is None:
@@ -103,16 +103,16 @@ def _prevailing(brokers: Sequence[Broker]) -> str | None:
     """The origin of the cluster that may run. None if no broker has a seat."""
 
     def rank(origin: str) -> tuple[bool, float, str]:
-        members = [each for each in brokers if each.seat is not None and each.seat.origin == origin]
-        since = min(inf if each.serves_since is None else each.serves_since for each in members)
-        return any(each.has_records for each in members), -since, origin
+        members = [broker for broker in brokers if broker.seat is not None and broker.seat.origin == origin]
+        since = min(inf if broker.serves_since is None else broker.serves_since for broker in members)
+        return any(broker.has_records for broker in members), -since, origin
 
-    return max({each.seat.origin for each in brokers if each.seat is not None}, key=rank, default=None)
+    return max({broker.seat.origin for broker in brokers if broker.seat is not None}, key=rank, default=None)
 
 
 def has_rival(own: Broker, others: Iterable[Broker]) -> bool:
     """Whether `own` has a seat, and another broker has one in another cluster."""
-    origins = {each.seat.origin for each in (own, *others) if each.seat is not None}
+    origins = {broker.seat.origin for broker in (own, *others) if broker.seat is not None}
     return own.seat is not None and len(origins) > 1
 
 
@@ -120,8 +120,8 @@ def with_seat(roll: Roll, own: Broker, seat: Seat, others: Sequence[Broker]) -> 
     """The roll after `own` has got its seat. A new broker without an id replaces an absent one."""
     node_ids = roll.node_ids if roll.origin == seat.origin else frozenset()
     if own.node_id is None:
-        absent = node_ids - {each.node_id for each in others}
-        node_ids -= set(sorted(each for each in absent if each >= FIRST_GENERATED_ID)[:1])
+        absent = node_ids - {broker.node_id for broker in others}
+        node_ids -= set(sorted(node_id for node_id in absent if node_id >= FIRST_GENERATED_ID)[:1])
     return Roll(seat.origin, node_ids | {seat.node_id})
 
 
@@ -148,7 +148,7 @@ def _absent(roll: Roll, new: Sequence[Broker]) -> list[int]:
 
     A generated id is lost with the disk, so each new broker without an id counts for one such id.
     """
-    absent = sorted(roll.node_ids - {each.node_id for each in new})
-    generated = [each for each in absent if each >= FIRST_GENERATED_ID]
-    replaced = generated[: sum(each.node_id is None for each in new)]
-    return [each for each in absent if each not in replaced]
+    absent = sorted(roll.node_ids - {broker.node_id for broker in new})
+    generated = [node_id for node_id in absent if node_id >= FIRST_GENERATED_ID]
+    replaced = generated[: sum(broker.node_id is None for broker in new)]
+    return [node_id for node_id in absent if node_id not in replaced]

@@ -39,11 +39,11 @@ def parse_connect(connect: str) -> tuple[list[Address], str]:
     """The servers and the chroot of `host:port,host:port/chroot`."""
     hosts, slash, chroot = connect.partition("/")
     servers = []
-    for each in hosts.split(","):
-        host, _, port = each.strip().rpartition(":")
+    for address in hosts.split(","):
+        host, _, port = address.strip().rpartition(":")
         is_port = bool(host) and port.isdecimal() and int(port) < 1 << 16
         servers.append(
-            Address(host.strip("[]"), int(port)) if is_port else Address(each.strip(), _DEFAULT_PORT)
+            Address(host.strip("[]"), int(port)) if is_port else Address(address.strip(), _DEFAULT_PORT)
         )
     return servers, (slash + chroot).rstrip("/")
 
@@ -157,4 +157,4 @@ def first_session(servers: list[Address], timeout_ms: int) -> Session | Silence:
             is_open = isinstance(error, ConnectionError | TimeoutError) and error.errno != errno.ECONNREFUSED
             is_absent = server.is_loopback and not is_open
             silences.add(Silence.NOT_IN_CONTAINER if is_absent else Silence.NO_RESPONSE)
-    return max(silences, key=lambda each: each.value)
+    return max(silences, key=lambda silence: silence.value)

@@ -32,8 +32,8 @@ def painted(text: str) -> Strip:
     parts = STYLE_SEQUENCE.split(text.expandtabs())
     parts[::2] = map(printable, parts[::2])
     return Strip(
-        Segment(each.text, each.style or Style.null())
-        for each in Text.from_ansi("".join(parts)).render(_CONSOLE)
+        Segment(segment.text, segment.style or Style.null())
+        for segment in Text.from_ansi("".join(parts)).render(_CONSOLE)
     )
 
 
@@ -79,7 +79,7 @@ def in_ascii(strip: Strip) -> Strip:
     def substitute(text: str) -> str:
         return re.sub(r"[^ -~]+", lambda found: "?" * cell_len(found[0]), text.translate(_ASCII))
 
-    return Strip(Segment(substitute(each.text), each.style) for each in strip)
+    return Strip(Segment(substitute(segment.text), segment.style) for segment in strip)
 
 
 def folded(text: str, width: int) -> Iterator[str]:

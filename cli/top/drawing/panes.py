@@ -46,8 +46,8 @@ class Pane(ABC):
         """A text like `3/120`."""
 
     def _shifted(self, lines: Sequence[Strip], width: int) -> list[Strip]:
-        self.shift = max(0, min(self.shift, max((each.cell_length for each in lines), default=0) - width))
-        return [fitted(each.crop(self.shift), width) for each in lines]
+        self.shift = max(0, min(self.shift, max((strip.cell_length for strip in lines), default=0) - width))
+        return [fitted(strip.crop(self.shift), width) for strip in lines]
 
 
 class TablePane[T](Pane):
@@ -83,7 +83,7 @@ class TablePane[T](Pane):
     def add_column(self, column: Column[T], *, after: str) -> None:
         """Add a column behind the column with the title `after`, once."""
         if column not in self.columns:
-            at = [each.title for each in self.columns].index(after) + 1
+            at = [shown_column.title for shown_column in self.columns].index(after) + 1
             self.columns = [*self.columns[:at], column, *self.columns[at:]]
             self._wanted.insert(at, 0)
             if self._sorted_by is not None and self._sorted_by >= at:
@@ -159,7 +159,7 @@ class TablePane[T](Pane):
         if not self.words:
             return self._items
         # Numbers are not searched: rows would come and go with their rates and sizes.
-        cells = [each.cell for index, each in enumerate(self.columns) if index == 0 or not each.number]
+        cells = [column.cell for index, column in enumerate(self.columns) if index == 0 or not column.number]
         self._texts = self._texts or [
             " ".join(escaped(cell(item))[0] for cell in cells) for item in self._items
         ]
@@ -203,13 +203,13 @@ class TextPane(Pane):
         shown = self.content
         if self.words:
             matches = matcher(self.words)
-            shown = [each for each in shown if matches(_plain(each))]
+            shown = [row for row in shown if matches(_plain(row))]
         self.page = height
         self._length = len(shown)
         last_page = max(0, len(shown) - height)
         self._top = last_page if self.follows_end else min(self._top, last_page)
         visible = shown[self._top : self._top + height]
-        return self._shifted([painted(each) if isinstance(each, str) else each for each in visible], width)
+        return self._shifted([painted(row) if isinstance(row, str) else row for row in visible], width)
 
 
 def _plain(text: Strip | str) -> str:

@@ -14,10 +14,10 @@ from cli.top.views.base import KeyAction, Navigator, TableView, draft
 from kraft.admin.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
 
 _COLUMNS: Final[Sequence[Column[DescribedConfig]]] = (
-    Column("KEY", lambda each: Styled(each.key, "" if each.is_default else "bold")),
-    Column("VALUE", lambda each: Styled("<hidden>", "dim") if each.sensitive else each.value),
-    Column("SOURCE", lambda each: Styled(each.source, "dim" if each.is_default else "yellow")),
-    Column("DEFAULT", lambda each: "" if each.is_default else each.default, optional=True),
+    Column("KEY", lambda config: Styled(config.key, "" if config.is_default else "bold")),
+    Column("VALUE", lambda config: Styled("<hidden>", "dim") if config.sensitive else config.value),
+    Column("SOURCE", lambda config: Styled(config.source, "dim" if config.is_default else "yellow")),
+    Column("DEFAULT", lambda config: "" if config.is_default else config.default, optional=True),
 )
 _DETAIL_LINES: Final = 4
 _HTML_TAG: Final = re.compile(r"</?[a-z][^<>]*>")
@@ -29,14 +29,14 @@ class ConfigsView(TableView[DescribedConfig]):
     interval = 5.0
 
     def __init__(self, navigator: Navigator, scope: ConfigScope, name: str) -> None:
-        super().__init__(navigator, f"configs of {scope.label(name)}", _COLUMNS, lambda each: each.key)
+        super().__init__(navigator, f"configs of {scope.label(name)}", _COLUMNS, lambda config: config.key)
         self._scope = scope
         self._name = name
 
     async def load(self) -> None:
         """Describe the configs."""
         listed = await describe_configs(self.navigator.target, self._scope, [self._name], documented=True)
-        self.loaded = sorted(listed.resources[0].configs, key=lambda each: each.is_default)
+        self.loaded = sorted(listed.resources[0].configs, key=lambda config: config.is_default)
 
     def details(self, config: DescribedConfig, width: int) -> list[Strip]:
         """The broker's documentation of the key. The height is fixed, so the table does not jump."""

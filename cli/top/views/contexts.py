@@ -9,9 +9,9 @@ from cli.top.drawing.columns import Column
 from cli.top.views.base import KeyAction, Navigator, TableView, draft
 
 _COLUMNS: Final[Sequence[Column[ClusterContext]]] = (
-    Column("CONTEXT", lambda each: Styled(each.name, each.colour or "")),
-    Column("ADDRESS", lambda each: each.address),
-    Column("PROTECTED", lambda each: each.protected),
+    Column("CONTEXT", lambda context: Styled(context.name, context.colour or "")),
+    Column("ADDRESS", lambda context: context.address),
+    Column("PROTECTED", lambda context: context.protected),
 )
 
 
@@ -22,7 +22,7 @@ class ContextsView(TableView[ClusterContext]):
     empty = "No contexts. Press n to name a cluster."
 
     def __init__(self, navigator: Navigator) -> None:
-        super().__init__(navigator, "contexts", _COLUMNS, lambda each: each.name)
+        super().__init__(navigator, "contexts", _COLUMNS, lambda context: context.name)
 
     async def load(self) -> None:
         """Read the file of contexts."""

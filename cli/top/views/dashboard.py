@@ -24,12 +24,18 @@ _GUTTER: Final = 3
 _ALWAYS_LISTED: Final = 8
 """Brokers that are listed even if the other sections then need scrolling."""
 _LAGGING: Final[Sequence[Column[LaggingPartition]]] = (
-    Column("PARTITION", lambda each: f"{each.topic}-{each.partition}"),
-    Column("STATE", lambda each: Styled(each.state, "red" if each.state == "offline" else "yellow")),
-    Column("REPLICAS", lambda each: ids(each.replicas)),
-    Column("DOWN", lambda each: ids(each.down, "red") if each.down else None),
+    Column("PARTITION", lambda partition: f"{partition.topic}-{partition.partition}"),
     Column(
-        "LAGGING", lambda each: ",".join(str(node) for node in each.lagging if node not in each.down) or None
+        "STATE",
+        lambda partition: Styled(partition.state, "red" if partition.state == "offline" else "yellow"),
+    ),
+    Column("REPLICAS", lambda partition: ids(partition.replicas)),
+    Column("DOWN", lambda partition: ids(partition.down, "red") if partition.down else None),
+    Column(
+        "LAGGING",
+        lambda partition: (
+            ",".join(str(node) for node in partition.lagging if node not in partition.down) or None
+        ),
     ),
 )
 
@@ -51,8 +57,8 @@ class DashboardView(TextView):
         sections = (
             [
                 part
-                for each in overview.symptoms
-                for part in paragraph(each.text, width, HEALTH_COLOURS[each.health])
+                for symptom in overview.symptoms
+                for part in paragraph(symptom.text, width, HEALTH_COLOURS[symptom.health])
             ],
             _traffic(cluster, width, rows),
             self._brokers(cluster, width, rows) + quorum_facts(cluster, width) + _backup(cluster, width),
@@ -60,7 +66,7 @@ class DashboardView(TextView):
             table_lines(EVENT_COLUMNS, cluster.events[::-1][: 2 * rows], width),
             table_lines(_LAGGING, overview.lagging[: 4 * rows], width),
         )
-        self.pane.content = [each for section in sections if section for each in (BLANK, *section)][1:]
+        self.pane.content = [strip for section in sections if section for strip in (BLANK, *section)][1:]
         return super().draw(width, height)
 
     def _brokers(self, cluster: ClusterView, width: int, rows: int) -> list[Strip]:
@@ -83,19 +89,19 @@ class DashboardView(TextView):
     def _rankings(self, width: int, rows: int) -> list[Strip]:
         watcher = self.navigator.watcher
         half = (width - _GUTTER) // 2
-        own = (each for each in watcher.topics.topics if not each.internal)
-        topics = nlargest(rows, own, key=lambda each: current_rate(watcher.traffic, each) or 0)
+        own = (topic for topic in watcher.topics.topics if not topic.internal)
+        topics = nlargest(rows, own, key=lambda topic: current_rate(watcher.traffic, topic) or 0)
         groups = nlargest(
-            rows, watcher.groups.groups, key=lambda each: (each.stuck > 0, bool(each.note), each.lag or 0)
+            rows, watcher.groups.groups, key=lambda group: (group.stuck > 0, bool(group.note), group.lag or 0)
         )
         return beside(
             table_lines(
-                [Column("BUSIEST TOPICS", lambda each: each.name), *rate_columns(watcher.traffic)],
+                [Column("BUSIEST TOPICS", lambda topic: topic.name), *rate_columns(watcher.traffic)],
                 topics,
                 half,
             ),
             table_lines(
-                [Column("GROUPS BEHIND", lambda each: each.group_id), *lag_columns(watcher.traffic)],
+                [Column("GROUPS BEHIND", lambda group: group.group_id), *lag_columns(watcher.traffic)],
                 groups,
                 half,
             ),
@@ -117,4 +123,4 @@ def _traffic(cluster: ClusterView, width: int, height: int) -> list[Strip]:
         records = bound(">=", count(latest.records_per_second), latest.lacks_records)
         volume = bound(">=", size(latest.bytes_per_second), latest.lacks_bytes)
     title = line(Styled("WRITES  ", "bold"), records, " records/s  ", volume, "/s")
-    return [title, *chart([each.records_per_second for each in cluster.rates], width, height, "cyan")]
+    return [title, *chart([point.records_per_second for point in cluster.rates], width, height, "cyan")]

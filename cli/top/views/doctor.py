@@ -14,8 +14,8 @@ from kraft.admin.operations.doctor.examination import examine_cluster
 from kraft.admin.operations.doctor.findings import Finding
 
 _COLUMNS: Final[Sequence[Column[Finding]]] = (
-    Column("SEVERITY", lambda each: Styled(each.severity, SEVERITY_COLOURS[each.severity])),
-    Column("FINDING", lambda each: each.summary),
+    Column("SEVERITY", lambda finding: Styled(finding.severity, SEVERITY_COLOURS[finding.severity])),
+    Column("FINDING", lambda finding: finding.summary),
 )
 _MAX_SUBJECTS: Final = 100
 
@@ -27,7 +27,7 @@ class DoctorView(TableView[Finding]):
     empty = "The doctor has found nothing wrong."
 
     def __init__(self, navigator: Navigator) -> None:
-        super().__init__(navigator, "doctor", _COLUMNS, lambda each: (each.rule, each.command))
+        super().__init__(navigator, "doctor", _COLUMNS, lambda finding: (finding.rule, finding.command))
 
     async def load(self) -> None:
         """Examine the cluster."""

@@ -25,11 +25,11 @@ from kraft.admin.operations.name_patterns import literal
 from kraft.admin.operations.watching.traffic import TrafficSeries
 
 _MEMBERS: Final[Sequence[Column[GroupMember]]] = (
-    Column("CLIENT", lambda each: each.client_id),
-    Column("HOST", lambda each: each.host),
-    Column("PARTITIONS", lambda each: partitions_cell(each.assignment)),
-    Column("INSTANCE", lambda each: each.instance_id, optional=True),
-    Column("MEMBER", lambda each: each.member_id),
+    Column("CLIENT", lambda member: member.client_id),
+    Column("HOST", lambda member: member.host),
+    Column("PARTITIONS", lambda member: partitions_cell(member.assignment)),
+    Column("INSTANCE", lambda member: member.instance_id, optional=True),
+    Column("MEMBER", lambda member: member.member_id),
 )
 _RESET_ADVICE: Final = "beginning, end, an offset, or a time like '2h ago'. A preview comes first."
 _CHART_HEIGHT: Final = 3
@@ -39,11 +39,11 @@ def lag_columns(traffic: TrafficSeries) -> list[Column[GroupDetails]]:
     """A group's lag in records and in time, its worst mark, and a chart of its earlier lags."""
 
     def lags(group: GroupDetails) -> Styled:
-        return trend([each.lag for each in traffic.group_lags.get(group.group_id, ())], "yellow")
+        return trend([point.lag for point in traffic.group_lags.get(group.group_id, ())], "yellow")
 
     return [
-        Column("LAG", lag_cell, lambda each: each.lag),
-        Column("TIME", lag_time_cell, lambda each: each.lag_ms),
+        Column("LAG", lag_cell, lambda row: row.lag),
+        Column("TIME", lag_time_cell, lambda row: row.lag_ms),
         Column("NOTE", _mark),
         Column("TREND", lags, optional=True),
     ]
@@ -63,15 +63,15 @@ class GroupsView(TableView[GroupDetails]):
 
     def __init__(self, navigator: Navigator, topic: str | None = None) -> None:
         columns: list[Column[GroupDetails]] = [
-            Column("GROUP", lambda each: each.group_id),
+            Column("GROUP", lambda group: group.group_id),
             Column("STATE", state_cell),
-            Column("MEMBERS", members_cell, lambda each: len(each.members)),
+            Column("MEMBERS", members_cell, lambda group: len(group.members)),
             *lag_columns(navigator.watcher.traffic),
-            Column("TOPICS", lambda each: ",".join(each.topics) or None, optional=True),
-            Column("TYPE", lambda each: each.type, optional=True),
+            Column("TOPICS", lambda group: ",".join(group.topics) or None, optional=True),
+            Column("TYPE", lambda group: group.type, optional=True),
         ]
         super().__init__(
-            navigator, f"groups of {topic}" if topic else "groups", columns, lambda each: each.group_id
+            navigator, f"groups of {topic}" if topic else "groups", columns, lambda group: group.group_id
         )
         self._topic = topic
 
@@ -84,7 +84,9 @@ class GroupsView(TableView[GroupDetails]):
             return None
         self.gaps = listed.gaps
         return (
-            [each for each in listed.groups if self._topic in each.topics] if self._topic else listed.groups
+            [group for group in listed.groups if self._topic in group.topics]
+            if self._topic
+            else listed.groups
         )
 
     def details(self, group: GroupDetails, width: int) -> list[Strip]:
@@ -112,17 +114,19 @@ class LagView(TableView[PartitionLag]):
 
     def __init__(self, navigator: Navigator, group: str) -> None:
         columns: list[Column[PartitionLag]] = [
-            Column("TOPIC", lambda each: each.topic),
-            digits("PARTITION", lambda each: each.partition),
-            digits("OFFSET", lambda each: each.committed),
-            digits("START", lambda each: each.start, optional=True),
-            digits("END", lambda each: each.end, optional=True),
-            numbers("LAG", lambda each: each.lag),
-            Column("TIME", lambda each: age(each.lag_ms), lambda each: each.lag_ms),
-            Column("NOTE", lambda each: note_cell(each) or ""),
+            Column("TOPIC", lambda partition: partition.topic),
+            digits("PARTITION", lambda partition: partition.partition),
+            digits("OFFSET", lambda partition: partition.committed),
+            digits("START", lambda partition: partition.start, optional=True),
+            digits("END", lambda partition: partition.end, optional=True),
+            numbers("LAG", lambda partition: partition.lag),
+            Column("TIME", lambda partition: age(partition.lag_ms), lambda partition: partition.lag_ms),
+            Column("NOTE", lambda partition: note_cell(partition) or ""),
             Column("CONSUMER", self._consumers, optional=True),
         ]
-        super().__init__(navigator, f"group {group}", columns, lambda each: (each.topic, each.partition))
+        super().__init__(
+            navigator, f"group {group}", columns, lambda partition: (partition.topic, partition.partition)
+        )
         self._group = group
         self._clients: dict[str, str] = {}
         self._totals: dict[str, Cell] = {}
@@ -132,7 +136,7 @@ class LagView(TableView[PartitionLag]):
         group = await self.navigator.watcher.describe_group(self._group)
         self.loaded = group.offsets
         self.gaps = group.gaps
-        self._clients = {each.member_id: each.instance_id or each.client_id for each in group.members}
+        self._clients = {member.member_id: member.instance_id or member.client_id for member in group.members}
         self._totals = {
             "state": state_cell(group),
             "lag": lag_cell(group),
@@ -146,7 +150,7 @@ class LagView(TableView[PartitionLag]):
 
     def summary(self, width: int) -> list[Strip]:
         """The totals, and the chart of the lag."""
-        lags = [each.lag for each in self.navigator.watcher.traffic.group_lags.get(self._group, ())]
+        lags = [point.lag for point in self.navigator.watcher.traffic.group_lags.get(self._group, ())]
         return facts(self._totals, width) + (chart(lags, width, _CHART_HEIGHT, "yellow") if lags else [])
 
     def actions(self) -> Iterator[KeyAction]:
@@ -163,7 +167,7 @@ class LagView(TableView[PartitionLag]):
         yield KeyAction("m", "members", lambda: go.push(MembersView(go, name)))
 
     def _consumers(self, row: PartitionLag) -> Cell:
-        return ",".join(self._clients.get(each, each) for each in row.member_ids) or None
+        return ",".join(self._clients.get(member_id, member_id) for member_id in row.member_ids) or None
 
 
 class MembersView(TableView[GroupMember]):
@@ -173,7 +177,7 @@ class MembersView(TableView[GroupMember]):
     empty = "The group has no members."
 
     def __init__(self, navigator: Navigator, group: str) -> None:
-        super().__init__(navigator, f"members of {group}", _MEMBERS, lambda each: each.member_id)
+        super().__init__(navigator, f"members of {group}", _MEMBERS, lambda member: member.member_id)
         self._group = group
 
     async def load(self) -> None:

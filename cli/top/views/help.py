@@ -36,7 +36,7 @@ class HelpView(TextView):
 
     def __init__(self, navigator: Navigator, subject: TopView) -> None:
         super().__init__(navigator, "help")
-        own = [(each.key, each.label) for each in subject.actions()]
+        own = [(action.key, action.label) for action in subject.actions()]
         keys = beside(
             _listed("EVERYWHERE", _KEYS.items()), _listed("THIS VIEW", own) if own else [], _LEFT_WIDTH
         )

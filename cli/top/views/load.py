@@ -91,7 +91,7 @@ class LoadView(TableView[LoadRow]):
         await target.open()
         brokers = sorted(target.cluster.brokers)
         asked = await describe_loads(target, brokers)
-        self.loaded = [LoadRow(each, asked.responses.get(each)) for each in brokers]
+        self.loaded = [LoadRow(broker, asked.responses.get(broker)) for broker in brokers]
         self.gaps = asked.gaps
 
     def summary(self, width: int) -> list[Strip]:

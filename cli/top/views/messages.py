@@ -29,13 +29,13 @@ def _brief(value: DecodedValue) -> Styled:
 
 
 _COLUMNS: Final[Sequence[Column[FoundRecord]]] = (
-    Column("TIME", lambda each: brief_time(each.timestamp), lambda each: each.timestamp),
-    digits("P", lambda each: each.partition),
-    digits("OFFSET", lambda each: each.offset),
-    Column("KEY", lambda each: _brief(each.key)),
-    Column("VALUE", lambda each: _brief(each.value)),
+    Column("TIME", lambda record: brief_time(record.timestamp), lambda record: record.timestamp),
+    digits("P", lambda record: record.partition),
+    digits("OFFSET", lambda record: record.offset),
+    Column("KEY", lambda record: _brief(record.key)),
+    Column("VALUE", lambda record: _brief(record.value)),
 )
-_ERROR_COLUMN: Final[Column[FoundRecord]] = Column("ERROR", lambda each: Styled(each.error or "", "red"))
+_ERROR_COLUMN: Final[Column[FoundRecord]] = Column("ERROR", lambda record: Styled(record.error or "", "red"))
 
 
 class MessagesView(TableView[FoundRecord]):
@@ -43,7 +43,7 @@ class MessagesView(TableView[FoundRecord]):
 
     def __init__(self, navigator: Navigator, topic: str, search: str = "") -> None:
         super().__init__(
-            navigator, f"messages of {topic}", _COLUMNS, lambda each: (each.partition, each.offset)
+            navigator, f"messages of {topic}", _COLUMNS, lambda record: (record.partition, record.offset)
         )
         self._topic = topic
         self._first_search = search
@@ -85,7 +85,7 @@ class MessagesView(TableView[FoundRecord]):
 
     def sync(self) -> None:
         """Dead letters get a column for their errors."""
-        if any(each.error for each in self.loaded or ()):
+        if any(record.error for record in self.loaded or ()):
             self.pane.add_column(_ERROR_COLUMN, after="KEY")
         super().sync()
 

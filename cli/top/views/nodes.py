@@ -17,11 +17,13 @@ from kraft.admin.operations.watching.timeline import ClusterEvent
 from kraft.admin.operations.watching.watcher import ClusterView
 
 EVENT_COLUMNS: Final[Sequence[Column[ClusterEvent]]] = (
-    Column("TIME", lambda each: brief_time(each.time_ms), lambda each: each.time_ms),
-    Column("EVENT", lambda each: Styled(each.text, "red" if each.is_loss else "")),
+    Column("TIME", lambda event: brief_time(event.time_ms), lambda event: event.time_ms),
+    Column("EVENT", lambda event: Styled(event.text, "red" if event.is_loss else "")),
     Column(
         "PARTITIONS",
-        lambda event: Styled(" ".join(f"{each.topic}-{each.partition}" for each in event.partitions), "dim"),
+        lambda event: Styled(
+            " ".join(f"{partition.topic}-{partition.partition}" for partition in event.partitions), "dim"
+        ),
         optional=True,
     ),
 )
@@ -42,20 +44,20 @@ def node_columns(navigator: Navigator) -> list[Column[NodeOverview]]:
         return numbers(title, known_number)
 
     return [
-        digits("NODE", lambda each: each.node_id),
+        digits("NODE", lambda row: row.node_id),
         Column("ROLES", _roles),
-        Column("STATE", lambda each: node_state_cell(each, "green")),
-        partitions("LEADS", lambda each: each.leaders),
-        partitions("REPLICAS", lambda each: each.replicas),
-        partitions("IN SYNC", lambda each: each.in_sync),
+        Column("STATE", lambda row: node_state_cell(row, "green")),
+        partitions("LEADS", lambda row: row.leaders),
+        partitions("REPLICAS", lambda row: row.replicas),
+        partitions("IN SYNC", lambda row: row.in_sync),
         numbers("IN/S", rate, optional=True),
-        Column("ADDRESS", lambda each: each.address, optional=True),
-        Column("RACK", lambda each: each.rack, optional=True),
+        Column("ADDRESS", lambda row: row.address, optional=True),
+        Column("RACK", lambda row: row.rack, optional=True),
     ]
 
 
 def _roles(node: NodeOverview) -> str:
-    roles = ("learner" if each == "controller" and node.learner else each for each in node.roles)
+    roles = ("learner" if role == "controller" and node.learner else role for role in node.roles)
     return "+".join(roles) + ("*" if node.active_controller else "")
 
 
@@ -64,7 +66,7 @@ def quorum_facts(cluster: ClusterView | None, width: int) -> list[Strip]:
     quorum = cluster.overview.quorum if cluster else None
     if quorum is None:
         return facts({"active controller": Styled("unknown", "yellow")}, width)
-    running = sum(each.state != "down" for each in quorum.voters)
+    running = sum(voter.state != "down" for voter in quorum.voters)
     return facts(
         {
             "active controller": quorum.leader_id,
@@ -81,8 +83,8 @@ class NodesView(TableView[NodeOverview]):
 
     def __init__(self, navigator: Navigator) -> None:
         columns = node_columns(navigator)
-        columns.append(digits("MACHINE", lambda each: each.machine, optional=True))
-        super().__init__(navigator, "nodes", columns, lambda each: each.node_id)
+        columns.append(digits("MACHINE", lambda node: node.machine, optional=True))
+        super().__init__(navigator, "nodes", columns, lambda node: node.node_id)
 
     def items(self) -> Sequence[NodeOverview] | None:
         """The watcher's nodes."""
@@ -116,7 +118,7 @@ class ElectionsView(TableView[ClusterEvent]):
     empty = "No election since kraft top started. Elections appear here as they happen."
 
     def __init__(self, navigator: Navigator) -> None:
-        super().__init__(navigator, "elections", EVENT_COLUMNS, lambda each: each)
+        super().__init__(navigator, "elections", EVENT_COLUMNS, lambda event: event)
         self.pane.follows_top = True
 
     def items(self) -> Sequence[ClusterEvent] | None:
@@ -129,7 +131,10 @@ class ElectionsView(TableView[ClusterEvent]):
 
     def details(self, event: ClusterEvent, width: int) -> list[Strip]:
         """The partitions with their new leader epochs."""
-        named = ", ".join(f"{each.topic}-{each.partition} (epoch {each.epoch})" for each in event.partitions)
+        named = ", ".join(
+            f"{partition.topic}-{partition.partition} (epoch {partition.epoch})"
+            for partition in event.partitions
+        )
         others = event.count - len(event.partitions)
         return paragraph(f"{named}, and {others:,} more" if named and others else named, width)
 

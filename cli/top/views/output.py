@@ -69,10 +69,10 @@ class OutputView(TextView):
             yield KeyAction("escape", "interrupt", self.terminal.interrupt)
             return
         if self._is_preview:
-            kept = (each for each in words[:end] if each != _DRY_RUN)
+            kept = (word for word in words[:end] if word != _DRY_RUN)
             executing = CommandDraft(shlex.join([*kept, _EXECUTE, *words[end:]]))
             yield KeyAction("x", "execute", lambda: go.run(executing, self.terminal.plans))
-        previewing = ["kraft", *(each for each in words[:end] if each != _EXECUTE), *words[end:]]
+        previewing = ["kraft", *(word for word in words[:end] if word != _EXECUTE), *words[end:]]
         yield KeyAction("e", "edit the command", lambda: go.propose(CommandDraft(shlex.join(previewing))))
 
     def _run(self) -> int:

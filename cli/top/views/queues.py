@@ -18,15 +18,15 @@ from kraft.admin.operations.queues.dead_letters import GROUP_HEADER
 from kraft.admin.operations.queues.figures import QueueDetails, QueuePartition
 
 _PARTITIONS: Final[Sequence[Column[QueuePartition]]] = (
-    Column("TOPIC", lambda each: each.topic),
-    digits("PARTITION", lambda each: each.partition),
-    digits("START", lambda each: each.start_offset),
-    numbers("DEPTH", lambda each: each.depth),
-    Column("OLDEST", lambda each: age(each.oldest_ms), lambda each: each.oldest_ms),
-    numbers("IN FLIGHT", lambda each: each.in_flight),
-    Column("NOTE", lambda each: Styled("stuck" if each.stuck else "", "bold red")),
-    numbers("REDELIVERED", lambda each: each.redeliveries, optional=True),
-    numbers("WORKERS", lambda each: each.workers, optional=True),
+    Column("TOPIC", lambda partition: partition.topic),
+    digits("PARTITION", lambda partition: partition.partition),
+    digits("START", lambda partition: partition.start_offset),
+    numbers("DEPTH", lambda partition: partition.depth),
+    Column("OLDEST", lambda partition: age(partition.oldest_ms), lambda partition: partition.oldest_ms),
+    numbers("IN FLIGHT", lambda partition: partition.in_flight),
+    Column("NOTE", lambda partition: Styled("stuck" if partition.stuck else "", "bold red")),
+    numbers("REDELIVERED", lambda partition: partition.redeliveries, optional=True),
+    numbers("WORKERS", lambda partition: partition.workers, optional=True),
 )
 _SETTINGS_ADVICE: Final = "--lock 45s, --deliveries 5, --backoff 1s, --dead-letters TOPIC"
 _CHART_HEIGHT: Final = 3
@@ -39,29 +39,31 @@ class QueuesView(TableView[QueueDetails]):
 
     def __init__(self, navigator: Navigator) -> None:
         columns: list[Column[QueueDetails]] = [
-            Column("QUEUE", lambda each: each.name),
-            numbers("WORKERS", lambda each: each.workers),
-            Column("DEPTH", lambda each: sum_cell(each, each.depth), lambda each: each.depth),
-            Column("OLDEST", oldest_cell, lambda each: each.oldest_ms),
+            Column("QUEUE", lambda queue: queue.name),
+            numbers("WORKERS", lambda queue: queue.workers),
+            Column("DEPTH", lambda queue: sum_cell(queue, queue.depth), lambda queue: queue.depth),
+            Column("OLDEST", oldest_cell, lambda queue: queue.oldest_ms),
             Column(
                 "IN FLIGHT",
-                lambda each: sum_cell(each, each.in_flight),
-                lambda each: each.in_flight,
+                lambda queue: sum_cell(queue, queue.in_flight),
+                lambda queue: queue.in_flight,
                 optional=True,
             ),
             Column(
                 "REDELIVERED",
-                lambda each: sum_cell(each, each.redeliveries),
-                lambda each: each.redeliveries,
+                lambda queue: sum_cell(queue, queue.redeliveries),
+                lambda queue: queue.redeliveries,
                 optional=True,
             ),
             Column(
-                "DEAD", dead_letters_cell, lambda each: each.dead_letters.count if each.dead_letters else None
+                "DEAD",
+                dead_letters_cell,
+                lambda queue: queue.dead_letters.count if queue.dead_letters else None,
             ),
             Column("NOTE", _mark),
-            Column("TREND", lambda each: trend(_depths(navigator, each.name), "yellow"), optional=True),
+            Column("TREND", lambda queue: trend(_depths(navigator, queue.name), "yellow"), optional=True),
         ]
-        super().__init__(navigator, "queues", columns, lambda each: each.name)
+        super().__init__(navigator, "queues", columns, lambda queue: queue.name)
 
     def items(self) -> Sequence[QueueDetails] | None:
         """The watcher's queues."""
@@ -99,7 +101,9 @@ class QueueView(TableView[QueuePartition]):
     empty = "The queue has no partitions."
 
     def __init__(self, navigator: Navigator, name: str) -> None:
-        super().__init__(navigator, f"queue {name}", _PARTITIONS, lambda each: (each.topic, each.partition))
+        super().__init__(
+            navigator, f"queue {name}", _PARTITIONS, lambda partition: (partition.topic, partition.partition)
+        )
         self._name = name
         self._queue: QueueDetails | None = None
 
@@ -138,7 +142,7 @@ def _mark(queue: QueueDetails) -> Cell:
 
 
 def _depths(go: Navigator, name: str) -> list[int]:
-    return [each.lag for each in go.watcher.traffic.group_lags.get(name, ())]
+    return [point.lag for point in go.watcher.traffic.group_lags.get(name, ())]
 
 
 def _actions(go: Navigator, queue: QueueDetails) -> Iterator[KeyAction]:

@@ -43,7 +43,7 @@ class SearchWords:
     def flags(self) -> str:
         """The same search for `kraft consume` and `kraft replay`, with a space at the end."""
         return "".join(
-            f"--{name} {shlex.quote(each)} " for name, values in self._flags.items() for each in values
+            f"--{name} {shlex.quote(value)} " for name, values in self._flags.items() for value in values
         )
 
     def query(self, topic: str) -> RecordQuery:

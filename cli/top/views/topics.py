@@ -18,21 +18,26 @@ from kraft.admin.operations.topics.listing import PartitionDetail, TopicSummary,
 from kraft.admin.operations.watching.traffic import TrafficSeries
 
 _PARTITIONS: Final[Sequence[Column[PartitionDetail]]] = (
-    digits("PARTITION", lambda each: each.partition),
+    digits("PARTITION", lambda partition: partition.partition),
     Column(
         "LEADER",
-        lambda each: Styled("none", "bold red") if each.leader is None else each.leader,
-        lambda each: each.leader,
+        lambda partition: Styled("none", "bold red") if partition.leader is None else partition.leader,
+        lambda partition: partition.leader,
     ),
-    digits("EPOCH", lambda each: each.leader_epoch, optional=True),
-    Column("REPLICAS", lambda each: ids(each.replicas)),
-    Column("IN SYNC", lambda each: ids(each.isr, "yellow" if len(each.isr) < len(each.replicas) else "")),
-    digits("START", lambda each: each.start_offset, optional=True),
-    digits("END", lambda each: each.end_offset),
-    numbers("SIZE", lambda each: each.size, size),
-    numbers("IN/S", lambda each: each.rate, optional=True),
+    digits("EPOCH", lambda partition: partition.leader_epoch, optional=True),
+    Column("REPLICAS", lambda partition: ids(partition.replicas)),
+    Column(
+        "IN SYNC",
+        lambda partition: ids(
+            partition.isr, "yellow" if len(partition.isr) < len(partition.replicas) else ""
+        ),
+    ),
+    digits("START", lambda partition: partition.start_offset, optional=True),
+    digits("END", lambda partition: partition.end_offset),
+    numbers("SIZE", lambda partition: partition.size, size),
+    numbers("IN/S", lambda partition: partition.rate, optional=True),
 )
-_IN_BUCKET: Final[Column[TopicSummary]] = numbers("BUCKET", lambda each: each.bucket_size, size)
+_IN_BUCKET: Final[Column[TopicSummary]] = numbers("BUCKET", lambda topic: topic.bucket_size, size)
 _TRUNCATE_ADVICE: Final = "All records, or add --before '7d ago' or --before-offset N. A preview comes first."
 
 
@@ -49,9 +54,9 @@ def rate_columns(traffic: TrafficSeries) -> list[Column[TopicSummary]]:
     """A topic's current rate, and a chart of its earlier rates."""
 
     def chart(topic: TopicSummary) -> Styled:
-        return trend([each.records_per_second for each in traffic.topic_rates.get(topic.name, ())], "cyan")
+        return trend([point.records_per_second for point in traffic.topic_rates.get(topic.name, ())], "cyan")
 
-    return [numbers("IN/S", lambda each: current_rate(traffic, each)), Column("TREND", chart, optional=True)]
+    return [numbers("IN/S", lambda row: current_rate(traffic, row)), Column("TREND", chart, optional=True)]
 
 
 class TopicsView(TableView[TopicSummary]):
@@ -61,18 +66,21 @@ class TopicsView(TableView[TopicSummary]):
 
     def __init__(self, navigator: Navigator) -> None:
         columns: list[Column[TopicSummary]] = [
-            Column("TOPIC", lambda each: Styled(each.name, "dim" if each.internal else "")),
-            numbers("PARTS", lambda each: each.partitions),
-            numbers("RF", lambda each: each.replication_factor, optional=True),
+            Column("TOPIC", lambda topic: Styled(topic.name, "dim" if topic.internal else "")),
+            numbers("PARTS", lambda topic: topic.partitions),
+            numbers("RF", lambda topic: topic.replication_factor, optional=True),
             Column(
-                "RECORDS", lambda each: records_cell(each.records), lambda each: each.records, optional=True
+                "RECORDS",
+                lambda topic: records_cell(topic.records),
+                lambda topic: topic.records,
+                optional=True,
             ),
-            Column("SIZE", size_cell, lambda each: each.size),
+            Column("SIZE", size_cell, lambda topic: topic.size),
             *rate_columns(navigator.watcher.traffic),
             Column("HEALTH", health_cell),
-            Column("CLEANUP", lambda each: each.cleanup_policy, optional=True),
+            Column("CLEANUP", lambda topic: topic.cleanup_policy, optional=True),
         ]
-        super().__init__(navigator, "topics", columns, lambda each: each.name)
+        super().__init__(navigator, "topics", columns, lambda topic: topic.name)
         self._listed: Sequence[TopicSummary] | None = None
 
     def items(self) -> Sequence[TopicSummary] | None:
@@ -81,8 +89,8 @@ class TopicsView(TableView[TopicSummary]):
         if self.navigator.cluster and listed.topics is not self._listed:
             self._listed = listed.topics
             self.gaps = listed.gaps
-            self.loaded = sorted(listed.topics, key=lambda each: each.internal)
-            if any(each.bucket_size is not None for each in listed.topics):
+            self.loaded = sorted(listed.topics, key=lambda topic: topic.internal)
+            if any(topic.bucket_size is not None for topic in listed.topics):
                 self.pane.add_column(_IN_BUCKET, after="SIZE")
         return self.loaded
 
@@ -110,7 +118,7 @@ class PartitionsView(TableView[PartitionDetail]):
     interval = 2.0
 
     def __init__(self, navigator: Navigator, topic: str) -> None:
-        super().__init__(navigator, f"topic {topic}", _PARTITIONS, lambda each: each.partition)
+        super().__init__(navigator, f"topic {topic}", _PARTITIONS, lambda partition: partition.partition)
         self._topic = topic
         self._totals: dict[str, Cell] = {}
 

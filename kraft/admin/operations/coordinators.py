@@ -141,7 +141,9 @@ class Coordinators:
         asked = await ask_brokers(
             self._target, query.key, requests, query.response, since=since, timeout=self._timeout
         )
-        answers = [each for response in asked.responses.values() for each in query.split(response)]
+        answers = [
+            coordinator for response in asked.responses.values() for coordinator in query.split(response)
+        ]
         for broker, error in asked.failures.items():
             if not query.batched_since or error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 results.failures.update(dict.fromkeys(by_broker[broker], error))
@@ -173,22 +175,24 @@ class Coordinators:
             raise invalid(f"an id has at most {_MAX_ID_BYTES:,} bytes", "Check the id.")
         failures: dict[str, OperationError] = {}
         try:
-            found = {each.key: each for each in await self._look_up(ids, _BATCHED_LOOKUP)}
+            found = {
+                coordinator.key: coordinator for coordinator in await self._look_up(ids, _BATCHED_LOOKUP)
+            }
         except OperationError as error:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
             singles = await _each_alone(ids, lambda name: self._look_up([name], 0))
-            found = {name: each[0] for name, each in singles.values.items()}
+            found = {name: coordinators[0] for name, coordinators in singles.values.items()}
             failures = singles.failures
-        for name, each in found.items():
-            if each.error_code:
+        for name, coordinator in found.items():
+            if coordinator.error_code:
                 failures[name] = refusal(
-                    each.error_code, "the lookup of the coordinator has failed", needs="DESCRIBE"
+                    coordinator.error_code, "the lookup of the coordinator has failed", needs="DESCRIBE"
                 )
             else:
-                self.brokers[name] = each.node_id
+                self.brokers[name] = coordinator.node_id
                 self._target.cluster.brokers.setdefault(
-                    each.node_id, Broker(each.node_id, each.host, each.port)
+                    coordinator.node_id, Broker(coordinator.node_id, coordinator.host, coordinator.port)
                 )
         return failures
 

@@ -110,7 +110,7 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     """`Did you mean 'orders'?`, or an empty text if no known name is near."""
     from difflib import get_close_matches
 
-    spellings = {each.lower(): each for each in known if each != name}
+    spellings = {known_name.lower(): known_name for known_name in known if known_name != name}
     return "".join(
         f"Did you mean {spellings[near]!r}?" for near in get_close_matches(name.lower(), spellings, 1)
     )

@@ -100,7 +100,9 @@ async def retry_while_unavailable[R](target: Target, attempt: Callable[[], Await
                 raise
             return error
 
-    result = await repeat_until(outcome, lambda each: not isinstance(each, OperationError), target.timeout)
+    result = await repeat_until(
+        outcome, lambda answer: not isinstance(answer, OperationError), target.timeout
+    )
     if isinstance(result, OperationError):
         result.next_step = _UNKNOWN_OUTCOME
         raise result
@@ -171,8 +173,8 @@ async def ask_brokers[R](
     ids = sorted(requests)
     outcomes = list(zip(ids, await asyncio.gather(*map(outcome, ids)), strict=True))
     return BrokerResponses(
-        {broker_id: each for broker_id, each in outcomes if not isinstance(each, OperationError)},
-        {broker_id: each for broker_id, each in outcomes if isinstance(each, OperationError)},
+        {broker_id: result for broker_id, result in outcomes if not isinstance(result, OperationError)},
+        {broker_id: result for broker_id, result in outcomes if isinstance(result, OperationError)},
     )
 
 
@@ -244,7 +246,7 @@ async def wait_until_visible[R](
     async def attempt() -> bool:
         nonlocal behind
         asked = await ask_brokers(target, key, behind, response)
-        behind = {broker_id: request for broker_id, each in asked.responses.items() if not shows(each)}
+        behind = {broker_id: request for broker_id, answer in asked.responses.items() if not shows(answer)}
         return not behind
 
     return await repeat_until(attempt, bool, target.timeout)
@@ -311,7 +313,9 @@ async def _connect(target: Target, broker_id: int, key: ApiKey) -> Connection:
 async def _reachable(target: Target, key: ApiKey) -> tuple[int, Connection]:
     """The first broker that accepts a connection, beginning with the controller."""
     failure = OperationError(FailureKind.UNAVAILABLE, "the cluster lists no broker", "See `kraft cluster`.")
-    for broker_id in sorted(target.cluster.brokers, key=lambda each: each != target.cluster.controller_id):
+    for broker_id in sorted(
+        target.cluster.brokers, key=lambda broker: broker != target.cluster.controller_id
+    ):
         try:
             return broker_id, await _connect(target, broker_id, key)
         except OperationError as error:
@@ -353,4 +357,6 @@ async def ask_knowing_brokers[Reply](
             with translated():
                 replies[broker] = call.decode_reply(bytes(response.reply))
     kinds = (FailureKind.UNAVAILABLE, FailureKind.DENIED)
-    return BrokerResponses(replies, {broker: each for broker, each in failures.items() if each.kind in kinds})
+    return BrokerResponses(
+        replies, {broker: failure for broker, failure in failures.items() if failure.kind in kinds}
+    )

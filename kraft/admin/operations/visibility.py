@@ -34,7 +34,7 @@ HIDDEN_QUORUM: Final = "the controllers are not checked: you lack DESCRIBE on th
 
 def denies_made_up(response: MetadataResponse) -> bool:
     """Whether the response to a request for MADE_UP is a denial."""
-    return any(each.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for each in response.topics)
+    return any(topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for topic in response.topics)
 
 
 async def hidden_topics(target: Target) -> tuple[str, ...]:
@@ -51,7 +51,7 @@ async def hidden_groups(target: Target) -> tuple[str, ...]:
     try:
         request = DescribeGroupsRequest([MADE_UP])
         got = await ask_any(target, ApiKey.DESCRIBE_GROUPS, request, DescribeGroupsResponse)
-        if all(each.error_code != ErrorCode.GROUP_AUTHORIZATION_FAILED for each in got.groups):
+        if all(group.error_code != ErrorCode.GROUP_AUTHORIZATION_FAILED for group in got.groups):
             return ()
         asking = DescribeClusterRequest(include_cluster_authorized_operations=True)
         cluster = await ask_any(target, ApiKey.DESCRIBE_CLUSTER, asking, DescribeClusterResponse)
@@ -67,7 +67,7 @@ async def hidden_transactions(target: Target) -> tuple[str, ...]:
         got = await ask_any(target, ApiKey.DESCRIBE_TRANSACTIONS, request, DescribeTransactionsResponse)
     except OperationError:
         return ()
-    codes = {each.error_code for each in got.transaction_states}
+    codes = {state.error_code for state in got.transaction_states}
     return (HIDDEN_TRANSACTIONS,) if ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED in codes else ()
 
 
@@ -80,8 +80,8 @@ async def lacks_on_topic(target: Target, topic: str, operation: AclOperation) ->
         )
     except OperationError:
         return False
-    granted = [each.topic_authorized_operations for each in got.topics]
-    return any(each > 0 and not each & bits([operation]) for each in granted)
+    granted = [described.topic_authorized_operations for described in got.topics]
+    return any(operations > 0 and not operations & bits([operation]) for operations in granted)
 
 
 async def has_acls(target: Target) -> bool:

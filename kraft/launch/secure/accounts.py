@@ -64,11 +64,11 @@ async def read_accounts(client: ClusterClient, broker: int) -> Accounts:
     _check([users, acls])
     return Accounts(
         frozenset(
-            Credential(result.user, each.mechanism, each.iterations)
+            Credential(result.user, info.mechanism, info.iterations)
             for result in users.results
-            for each in result.credential_infos
+            for info in result.credential_infos
         ),
-        frozenset(_acl(resource, each) for resource in acls.resources for each in resource.acls),
+        frozenset(_acl(resource, acl) for resource in acls.resources for acl in resource.acls),
     )
 
 
@@ -89,27 +89,27 @@ async def add_accounts(
 ) -> None:
     """Create ACLs, then create or replace credentials."""
     if accounts.acls:
-        creations = [CreateAclsRequest.AclCreation(*each) for each in sorted(accounts.acls)]
+        creations = [CreateAclsRequest.AclCreation(*acl) for acl in sorted(accounts.acls)]
         _check((await client.call(broker, ApiKey.CREATE_ACLS, CreateAclsRequest(creations))).results)
     for credentials in _by_mechanism(accounts.credentials):
-        upsertions = [_upsertion(each, passwords[each.user]) for each in credentials]
+        upsertions = [_upsertion(credential, passwords[credential.user]) for credential in credentials]
         await _alter_users(client, broker, AlterUserScramCredentialsRequest(upsertions=upsertions))
 
 
 async def remove_accounts(client: ClusterClient, broker: int, accounts: Accounts) -> None:
     """Delete ACLs and credentials."""
     if accounts.acls:
-        filters = [DeleteAclsRequest.DeleteAclsFilter(*each) for each in accounts.acls]
+        filters = [DeleteAclsRequest.DeleteAclsFilter(*acl) for acl in accounts.acls]
         _check((await client.call(broker, ApiKey.DELETE_ACLS, DeleteAclsRequest(filters))).filter_results)
     deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion
     for credentials in _by_mechanism(accounts.credentials):
-        deletions = [deletion(each.user, each.mechanism) for each in credentials]
+        deletions = [deletion(credential.user, credential.mechanism) for credential in credentials]
         await _alter_users(client, broker, AlterUserScramCredentialsRequest(deletions=deletions))
 
 
 def _by_mechanism(credentials: Collection[Credential]) -> list[list[Credential]]:
     """Kafka accepts only one change of a user in a request."""
-    groups = ([each for each in credentials if each.mechanism == code] for code in _DIGESTS)
+    groups = ([credential for credential in credentials if credential.mechanism == code] for code in _DIGESTS)
     return [group for group in groups if group]
 
 
@@ -128,6 +128,6 @@ async def _alter_users(client: ClusterClient, broker: int, request: AlterUserScr
 
 
 def _check(results: Iterable[Any]) -> None:
-    for each in results:
-        if each.error_code:
-            raise KafkaError(ErrorCode(each.error_code), each.error_message or "")
+    for result in results:
+        if result.error_code:
+            raise KafkaError(ErrorCode(result.error_code), result.error_message or "")

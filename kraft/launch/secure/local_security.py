@@ -79,7 +79,7 @@ class LocalSecurity:
         now = now or datetime.now(UTC)
         self._folder = CertificateFolder(directory / "certificates", now)
         self.authority = self._folder.trust_store
-        hosts = [*LOOPBACK, *(each.rpartition(":")[0] for each in bootstrap.split(","))]
+        hosts = [*LOOPBACK, *(address.rpartition(":")[0] for address in bootstrap.split(","))]
         hosts += [container_host] if container_host else []
         try:
             with self._folder.locked():
@@ -180,7 +180,7 @@ class LocalSecurity:
                             unless_set_up = False
                             await add_accounts(client, brokers[0], wanted, self.passwords)
                             written = True
-                        elif not any(any(wanted.without(each)) for each in known):
+                        elif not any(any(wanted.without(accounts)) for accounts in known):
                             return
                     except (KafkaError, *CONNECTION_FAILURES) as error:
                         reason = str(error) or reason
@@ -190,7 +190,7 @@ class LocalSecurity:
 
 
 def _has_admin(accounts: Accounts) -> bool:
-    return any(each.user == ADMIN for each in accounts.credentials)
+    return any(credential.user == ADMIN for credential in accounts.credentials)
 
 
 def _read_passwords(path: Path) -> Mapping[str, str]:
@@ -212,10 +212,10 @@ def _provide_certificates(folder: CertificateFolder, hosts: Sequence[str], deadl
     """Leave the folder with an authority and the nodes' certificate, both valid until `deadline`."""
     if not folder.has_authority:
         folder.make_authority()
-    if max(each.expires for each in folder.authorities()) < deadline:
+    if max(authority.expires for authority in folder.authorities()) < deadline:
         folder.trust_next_authority()
         folder.issue_by_next_authority()
         folder.retire_old_authorities()
-    issued = [each for each in folder.issued() if each.path == folder.key_store("node", _NODES)]
-    if not any(each.expires >= deadline and set(each.hosts) >= set(hosts) for each in issued):
+    issued = [stored for stored in folder.issued() if stored.path == folder.key_store("node", _NODES)]
+    if not any(stored.expires >= deadline and set(stored.hosts) >= set(hosts) for stored in issued):
         folder.issue("node", _NODES, hosts)

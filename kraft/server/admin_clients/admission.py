@@ -72,7 +72,7 @@ class Admission:
 
     def _refusal_of_login(self, caller: AdminCaller, image: MetadataImage) -> str | None:
         network = self._config.network
-        if not caller.is_encrypted and any(each.uses_tls for each in self._protocols(image)):
+        if not caller.is_encrypted and any(protocol.uses_tls for protocol in self._protocols(image)):
             return "the brokers have TLS, and node.listener has none. Encrypt the links between nodes"
         if caller.user is None and self.logins is None:
             key = listener_key_name(network.node_listener_name, _MECHANISMS)
@@ -93,7 +93,9 @@ class Admission:
             addresses = [address for _, address in self._config.network.listeners]
         else:
             brokers = image.brokers.values()
-            addresses = [Address(each.host, each.port) for broker in brokers for each in broker.endpoints]
+            addresses = [
+                Address(endpoint.host, endpoint.port) for broker in brokers for endpoint in broker.endpoints
+            ]
         return bool(addresses) and all(address.is_loopback for address in addresses)
 
     def _logins(self) -> ListenerSasl | None:
@@ -106,11 +108,14 @@ class Admission:
         if own is None and config.is_broker:
             listeners = config.sasl.listeners.items()
             lent = (
-                each.for_other_port() for name, each in listeners if not self._tls.requires_certificate(name)
+                listener.for_other_port()
+                for name, listener in listeners
+                if not self._tls.requires_certificate(name)
             )
             return next(lent, None)
         asked = {
-            each.strip() for each in (config.static.get(_MECHANISMS, "") if own is None else own).split(",")
+            mechanism.strip()
+            for mechanism in (config.static.get(_MECHANISMS, "") if own is None else own).split(",")
         }
         http = config.sasl.http
         lifetime_ms = config.settings["connections.max.reauth.ms"]

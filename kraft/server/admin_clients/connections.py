@@ -158,9 +158,16 @@ class AdminClients:
         return None
 
     def _make_room(self) -> None:
-        staying = [each for each in self._shared.open if not each.closed_by_broker and not each.closed]
+        staying = [
+            connection
+            for connection in self._shared.open
+            if not connection.closed_by_broker and not connection.closed
+        ]
         if len(staying) >= MAX_CONNECTIONS:
-            min(staying, key=lambda each: (each.session.principal != ANONYMOUS, each.idle_since())).abort()
+            min(
+                staying,
+                key=lambda connection: (connection.session.principal != ANONYMOUS, connection.idle_since()),
+            ).abort()
 
     def _connection(self, caller: AdminCaller) -> ClientConnection:
         must_log_in = caller.user is None and self._admission.logins is not None

@@ -96,8 +96,8 @@ class AdminRequests:
         response = ApiVersionsResponse(code)
         if not code:
             response.api_keys = [
-                response.ApiVersion(each, APIS[each].advertised_min, APIS[each].max_version)
-                for each in self._keys
+                response.ApiVersion(api_key, APIS[api_key].advertised_min, APIS[api_key].max_version)
+                for api_key in self._keys
             ]
             response = with_features(response, request.version, finalized(image).items(), image.offset)
         return [encode_response(key, request.version, request.header.correlation_id, response)]
@@ -129,5 +129,7 @@ class AdminRequests:
         except KafkaError:
             return -1, self._voters()
         # A learner may have a voter's id. The voter's address wins, since only a voter can be active.
-        known = (*(each for each in quorum.observers if each.is_learner), *quorum.voters)
-        return quorum.leader_id, {each.node_id: (each.host, each.port) for each in known}
+        known = (*(observer for observer in quorum.observers if observer.is_learner), *quorum.voters)
+        return quorum.leader_id, {
+            controller.node_id: (controller.host, controller.port) for controller in known
+        }

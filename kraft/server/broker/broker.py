@@ -720,7 +720,7 @@ class BrokerServer:
         until = self._base.clock.monotonic() + timeout
         while self._base.clock.monotonic() < until and not self._lacks_quorum():
             brokers = (self._latest or self.metadata.image).brokers.values()
-            leaving = {each.broker_id for each in brokers if each.state is BrokerState.SHUTTING_DOWN}
+            leaving = {broker.broker_id for broker in brokers if broker.state is BrokerState.SHUTTING_DOWN}
             if not any(map(self._is_linked_to, leaving)):
                 return
             await asyncio.sleep(LEAVING_INTERVAL / 5)
@@ -736,7 +736,7 @@ class BrokerServer:
 
     def _lacks_quorum(self) -> bool:
         controllers = self.controller_links.peers.values()
-        return 2 * sum(each.connected for each in controllers) <= len(controllers)
+        return 2 * sum(controller.connected for controller in controllers) <= len(controllers)
 
     def _is_linked_to(self, broker_id: int) -> bool:
         peer = self._base.broker_links.peer(broker_id)

@@ -122,7 +122,9 @@ class ClientService(Part):
         Those batches are stored in any case. Without a response, their producers would send them again.
         """
         replicas = self._context.replicas
-        while writes := [busy for each in replicas if (busy := each.log.busy_for_appends()) is not None]:
+        while writes := [
+            busy for replica in replicas if (busy := replica.log.busy_for_appends()) is not None
+        ]:
             for connection in self.listeners.connections:
                 connection.pause(Pause.STOPPING)
             for write in writes:

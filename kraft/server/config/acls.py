@@ -34,14 +34,16 @@ def check_acls(reader: SettingsReader, values: Mapping[str, ConfigValue], networ
     for principal in sorted(super_users):
         if slip := _slip(principal):
             reader.warn(_SUPER_USERS, slip)
-    anonymous = [each.name for each in network.listeners if _admits_anonymous(each.name, values, network)]
+    anonymous = [
+        listener.name for listener in network.listeners if _admits_anonymous(listener.name, values, network)
+    ]
     if anonymous and ANONYMOUS in super_users:
         reader.warn(
             _SUPER_USERS,
             f"clients of {', '.join(anonymous)} need no login, and MAY DO EVERYTHING as {ANONYMOUS}. "
             "Remove this principal once all clients log in",
         )
-    elif anonymous and not any(_identifies(each.name, values, network) for each in network.listeners):
+    elif anonymous and not any(_identifies(listener.name, values, network) for listener in network.listeners):
         reader.warn(
             _AUTHORIZER,
             f"no listener identifies its clients, so every client is {ANONYMOUS}, and ACLs can only tell "

@@ -25,8 +25,8 @@ def check_outside(url: str, log_dirs: Iterable[str]) -> None:
     if (directory := StoreUrl.parse(url).directory) is None:
         return
     directory = os.path.abspath(path_in_url(directory))
-    for each in map(os.path.abspath, log_dirs):
-        if PurePath(directory).is_relative_to(each) or PurePath(each).is_relative_to(directory):
+    for log_dir in map(os.path.abspath, log_dirs):
+        if PurePath(directory).is_relative_to(log_dir) or PurePath(log_dir).is_relative_to(directory):
             raise ValueError(
-                f"the backup would share a directory with the logs in {each}. Use another volume"
+                f"the backup would share a directory with the logs in {log_dir}. Use another volume"
             )

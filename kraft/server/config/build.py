@@ -92,7 +92,7 @@ def directories_in(
 ) -> tuple[tuple[str, ...], str]:
     """The log directories and the metadata directory. `build_config` reports the mistakes in them."""
     wanted = ("log.dir", "metadata.log.dir", "config.providers")
-    reader = SettingsReader({name: each for name, each in given.items() if name.startswith(wanted)})
+    reader = SettingsReader({name: setting for name, setting in given.items() if name.startswith(wanted)})
     resolve_references(reader, environment)
     return _read_directories(reader)
 

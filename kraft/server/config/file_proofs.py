@@ -84,7 +84,7 @@ class _File:
     def has_replicas(self) -> bool:
         """Whether a replication factor shows that the file has further brokers."""
         factors = (self._text(key) for key in self._given if key.endswith("replication.factor"))
-        return any(each.isdecimal() and int(each) > 1 for each in factors)
+        return any(factor.isdecimal() and int(factor) > 1 for factor in factors)
 
     def encryption(self, secret: Secret) -> FileProofs | None:
         """The inter-broker listener's TLS, if `node.listener` has none."""
@@ -149,7 +149,7 @@ class _File:
         family = mechanism.partition("-")[0]
         # A section may also have the password of a mechanism that only clients use.
         modules = self._modules(listener, mechanism) if family in _PASSWORD_OPTIONS else []
-        for module in sorted(modules, key=lambda each: not each.name.lower().startswith(family)):
+        for module in sorted(modules, key=lambda module: not module.name.lower().startswith(family)):
             if password := module.options.get(_PASSWORD_OPTIONS[family]):
                 return _stretched(password.encode(errors="replace"))
         if (of_script := self._passwords.get(role)) is None:

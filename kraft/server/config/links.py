@@ -76,7 +76,7 @@ def check_links(
 
 def _is_on_one_machine(membership: NodeRoles, network: NetworkConfig) -> bool:
     """Whether this is a local cluster with TLS for its clients. Its replication crosses no network."""
-    has_tls = any(each.uses_tls for each in network.protocols.values())
+    has_tls = any(protocol.uses_tls for protocol in network.protocols.values())
     return has_tls and (membership.has_local_quorum or membership.is_whole_cluster)
 
 

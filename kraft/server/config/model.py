@@ -115,7 +115,7 @@ class PublishedPort(msgspec.Struct, frozen=True):
             address = IPv4Address(client.removeprefix("::ffff:"))
         except ValueError:
             return client == own
-        is_neighbour = address not in self.gateways and any(address in each for each in self.networks)
+        is_neighbour = address not in self.gateways and any(address in network for network in self.networks)
         return client == own or not is_neighbour
 
 

@@ -195,7 +195,7 @@ def inter_broker_name(given: Mapping[str, Setting], listeners: Collection[str]) 
     Kafka refuses a file that lacks that listener. Here the first of the `listeners` then counts.
     """
     names = (given[key].text.strip().upper() for key in _INTER_BROKER_KEYS if key in given)
-    return next((each for each in (*names, "PLAINTEXT", *listeners) if each in listeners), "")
+    return next((name for name in (*names, "PLAINTEXT", *listeners) if name in listeners), "")
 
 
 def _added_host(membership: NodeRoles, machine: MachineDefaults, inter_broker: Address | None) -> str:
@@ -247,8 +247,8 @@ def _default_node_port(membership: NodeRoles, listeners: _Named) -> int:
     # Kafka's brokers have no such port, so their configs reserve none. A broker registers its port.
     if membership.written_for_kafka and membership.has_local_quorum:
         return 0
-    taken = (*listeners.values(), *(each for each in membership.controllers if each.is_loopback))
-    return 0 if any(each.port == DEFAULT_NODE_PORT for each in taken) else DEFAULT_NODE_PORT
+    taken = (*listeners.values(), *(address for address in membership.controllers if address.is_loopback))
+    return 0 if any(address.port == DEFAULT_NODE_PORT for address in taken) else DEFAULT_NODE_PORT
 
 
 def _host_for_nodes(

@@ -93,7 +93,7 @@ def _check_allowed(allowed: list[str] | None, locate: _Locate, path: str) -> Non
     if not path:
         raise ValueError("a reference has no path. Write ${provider:/path:key}")
     real = Path(os.path.realpath(locate(path)))
-    if allowed and not any(real.is_relative_to(os.path.realpath(locate(each))) for each in allowed):
+    if allowed and not any(real.is_relative_to(os.path.realpath(locate(folder))) for folder in allowed):
         raise ValueError(f"{path} is outside the provider's allowed.paths. Move it, or add its directory")
 
 

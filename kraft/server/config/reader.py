@@ -76,7 +76,7 @@ class SettingsReader:
         """Drop a setting whose name must not be shown, and refuse the key `instead`, once."""
         origin = self.given.pop(name).origin
         del self.unread[name]
-        self.warnings = [each for each in self.warnings if not each.startswith(f"{origin}: ")]
+        self.warnings = [warning for warning in self.warnings if not warning.startswith(f"{origin}: ")]
         if self.unread.pop(instead, None) is not None:
             self.refuse(instead, reason)
 
@@ -99,7 +99,7 @@ class SettingsReader:
         origin = f"{self.given[name].origin}: " if name in self.given else ""
         subject = name if value is None else f"{name}={without_credentials(value)}"
         line = f"{origin}{subject}: {reason}{'' if reason.endswith(('.', '?')) else '.'}"
-        return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in line)
+        return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)
 
 
 def _has_surrogates(text: str) -> bool:

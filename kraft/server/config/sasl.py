@@ -150,7 +150,7 @@ class _ListenerKeys:
         mechanisms = self._mechanisms()
         kerberos = self._kerberos(is_alone=len(mechanisms) == 1) if GSSAPI in mechanisms else None
         if kerberos is None:
-            mechanisms = [each for each in mechanisms if each != GSSAPI]
+            mechanisms = [mechanism for mechanism in mechanisms if mechanism != GSSAPI]
         is_unsigned = OAUTHBEARER in mechanisms and self._value(_HANDLER, OAUTHBEARER) == UNSIGNED_VALIDATOR
         for mechanism in mechanisms:
             if mechanism == OAUTHBEARER and is_unsigned:
@@ -165,7 +165,10 @@ class _ListenerKeys:
                     f"the network. Give listener {self._listener} the protocol SASL_SSL",
                 )
         return ListenerSasl(
-            {each: max(0, self.number("connections.max.reauth.ms", each)) for each in mechanisms},
+            {
+                mechanism: max(0, self.number("connections.max.reauth.ms", mechanism))
+                for mechanism in mechanisms
+            },
             self._plain_users() if PLAIN in mechanisms else {},
             self._oauth() if OAUTHBEARER in mechanisms and not is_unsigned else None,
             self.number("sasl.server.max.receive.size"),
@@ -187,12 +190,12 @@ class _ListenerKeys:
     def _mechanisms(self) -> list[str]:
         key = self._name(_ENABLED)
         asked = self._items(_ENABLED)
-        served = [each for each in dict.fromkeys(asked) if each in MECHANISMS]
+        served = [mechanism for mechanism in dict.fromkeys(asked) if mechanism in MECHANISMS]
         # As in Kafka, a name that no client can use does no harm beside a mechanism that works.
         report = self._reader.warn if served else self._reader.refuse
-        for each in asked:
-            if each not in MECHANISMS:
-                report(key, f"{each} is not a SASL mechanism. {_CHOICES}")
+        for mechanism in asked:
+            if mechanism not in MECHANISMS:
+                report(key, f"{mechanism} is not a SASL mechanism. {_CHOICES}")
         if not asked and self._reader.valid(key):
             self._reader.refuse(key, f"listener {self._listener} needs a mechanism. {_CHOICES}")
         return served
@@ -203,7 +206,7 @@ class _ListenerKeys:
 
         report = self._reader.refuse if is_alone else self._reader.warn
         source, modules = self._modules(GSSAPI, report)
-        options = next((each.options for each in modules if each.name == _MODULES[GSSAPI]), {})
+        options = next((module.options for module in modules if module.name == _MODULES[GSSAPI]), {})
         keytab = options.get("keyTab")
         principal = options.get("principal")
         if not self._reader.valid(source):
@@ -255,7 +258,7 @@ class _ListenerKeys:
         except ValueError as error:
             report(key, f'{error} of the value. Write: {expected} required option="…";')
             return []
-        if [each.name for each in modules] != [expected]:
+        if [module.name for module in modules] != [expected]:
             report(key, f"Java classes cannot be loaded. Name one login module, {expected}")
             return []
         return modules
@@ -282,7 +285,7 @@ class _ListenerKeys:
                 f"or remove the setting and set {_KEYS_URL}",
             )
         source, modules = self._modules(OAUTHBEARER, self._reader.refuse)
-        entries = [each.options for each in modules if each.name == _MODULES[OAUTHBEARER]]
+        entries = [module.options for module in modules if module.name == _MODULES[OAUTHBEARER]]
         if not entries and self._reader.valid(source):
             self._reader.refuse(source, f"OAUTHBEARER needs an entry. Set: {_MODULES[OAUTHBEARER]} required;")
         options = entries[0] if entries else {}
@@ -305,7 +308,7 @@ class _ListenerKeys:
             return self.number(f"sasl.oauthbearer.jwks.endpoint.{key}", OAUTHBEARER) / 1000
 
         self._check_class("sasl.oauthbearer.jwt.validator.class", OAUTHBEARER, _VALIDATORS)
-        options = next((each.options for each in self._own_modules(OAUTHBEARER, self._reader.refuse)), {})
+        options = next((module.options for module in self._own_modules(OAUTHBEARER, self._reader.refuse)), {})
         audience = "sasl.oauthbearer.expected.audience"
         self._required(audience, "tokens for other services would be accepted")
         return OAuthConfig(
@@ -353,8 +356,8 @@ class _ListenerKeys:
         value = self._values.get(name)
         # Kafka reads a handler only from a key with a mechanism, so a common key may fit another mechanism.
         is_common = name != self._prefixed(key, mechanism)
-        known = (*built_in, *(each for all_ in _HANDLERS.values() for each in all_ if is_common))
-        if value and value not in {_KAFKA + each for each in known} and self._reader.valid(name):
+        known = (*built_in, *(handler for all_ in _HANDLERS.values() for handler in all_ if is_common))
+        if value and value not in {_KAFKA + handler for handler in known} and self._reader.valid(name):
             self._reader.refuse(
                 name, f"Java classes cannot be loaded. Remove the setting: {_KAFKA}{built_in[0]} is built in"
             )

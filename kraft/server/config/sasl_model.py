@@ -75,7 +75,9 @@ class ListenerSasl(msgspec.Struct, frozen=True):
         """The logins that a port may borrow which is not known to be on loopback."""
         if self.unsigned is None:
             return self
-        mechanisms = {name: each for name, each in self.mechanisms.items() if name != OAUTHBEARER}
+        mechanisms = {
+            name: lifetime_ms for name, lifetime_ms in self.mechanisms.items() if name != OAUTHBEARER
+        }
         return msgspec.structs.replace(self, mechanisms=mechanisms, unsigned=None)
 
 

@@ -66,7 +66,9 @@ def from_environment(environment: Mapping[str, str], *, for_broker: bool = False
     for key, path in _JAVA_FILE.findall(environment.get("KAFKA_OPTS", "")):
         settings[key] = Setting(path, "KAFKA_OPTS", SettingSource.KAFKA_VARIABLE)
     for source, prefix in VARIABLE_PREFIXES.items():
-        for name, value in sorted(environment.items(), key=lambda each: each[0].startswith(_BITNAMI_PREFIX)):
+        for name, value in sorted(
+            environment.items(), key=lambda variable: variable[0].startswith(_BITNAMI_PREFIX)
+        ):
             if not name.startswith(prefix) or _NOT_CONFIGURATION.fullmatch(name):
                 continue
             if source is SettingSource.KAFKA_VARIABLE and not of_image:

@@ -52,7 +52,7 @@ def _may_be_of_plugin(name: str, near: str | None, known: tuple[str, ...]) -> bo
     if near is not None and abs(len(near) - len(name)) <= _TYPO_LENGTH:
         return False
     first, dot, _ = name.lower().partition(".")
-    reserved = {each.partition(".")[0] for each in known} - _SHARED_PREFIXES
+    reserved = {known_key.partition(".")[0] for known_key in known} - _SHARED_PREFIXES
     return bool(dot) and name.isprintable() and first.isalnum() and first not in reserved
 
 

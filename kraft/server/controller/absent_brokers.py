@@ -28,11 +28,11 @@ class AbsentBrokers:
         """Log the new absences in a survey. `now` is monotonic seconds."""
         brokers = survey.image.brokers
         self._since = {
-            each: self._since.get(each, now)
-            for each, load in survey.loads.items()
-            if brokers[each].fenced and load.before.replicas
+            broker_id: self._since.get(broker_id, now)
+            for broker_id, load in survey.loads.items()
+            if brokers[broker_id].fenced and load.before.replicas
         }
-        overdue = {each for each, since in self._since.items() if now - since >= REPORT_AFTER}
+        overdue = {broker_id for broker_id, since in self._since.items() if now - since >= REPORT_AFTER}
         for broker_id in sorted(overdue - self._reported):
             held = survey.loads[broker_id].before
             self._events.warning(

@@ -39,13 +39,13 @@ class Journal:
         if plan.outage and plan.outage != last.outage:
             self._events.warning("autopilot.outage", nodes=",".join(map(str, plan.outage)))
             self._keep(f"Stopped, since nodes {some_of(plan.outage)} are down at once.")
-        known = {each[:2] for each in last.obstacles}
+        known = {obstacle[:2] for obstacle in last.obstacles}
         for obstacle in plan.obstacles:
             if obstacle[:2] not in known:
                 self._events.info("autopilot.hindered", reason=obstacle.sentence)
         before = self._running
         self._running = {
-            (each.topic.topic_id, each.number): running_move(survey, each) for each in survey.running
+            (entry.topic.topic_id, entry.number): running_move(survey, entry) for entry in survey.running
         }
         ended = [
             move for key, move in before.items() if key not in self._running and _has_arrived(survey, move)
@@ -70,7 +70,7 @@ class Journal:
             verb = "Changed the leader of" if moves[0].reason is MoveReason.LEADERS else "Began to move"
             self._keep(f"{verb} {_names(moves)}: {cause}.")
         if done.withdrawals:
-            names = some_of([f"{each.topic}-{each.partition}" for each in done.withdrawals])
+            names = some_of([f"{move.topic}-{move.partition}" for move in done.withdrawals])
             self._events.warning("autopilot.withdrawn", partitions=names)
             self._keep(f"Abandoned the new replicas of {names}.")
         if done.secured:
@@ -109,4 +109,4 @@ def _copied(move: Move) -> int:
 
 
 def _names(moves: Iterable[Move]) -> str:
-    return some_of([f"{each.topic}-{each.partition}" for each in moves])
+    return some_of([f"{move.topic}-{move.partition}" for move in moves])

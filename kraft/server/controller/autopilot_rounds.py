@@ -78,7 +78,9 @@ class Rounds:
     def observe(self) -> None:
         """Note a change of the brokers."""
         self.sizes = {
-            each: sizes for each, sizes in self.sizes.items() if each in self._service.image.brokers
+            broker_id: sizes
+            for broker_id, sizes in self.sizes.items()
+            if broker_id in self._service.image.brokers
         }
 
     async def take(self) -> float:
@@ -97,10 +99,12 @@ class Rounds:
         async with self._deciding:
             now = self._clock.monotonic()
             service = self._service
-            down = {each: self._memory.down_for(each, now) or 0.0 for each in service.image.brokers}
+            down = {
+                broker_id: self._memory.down_for(broker_id, now) or 0.0 for broker_id in service.image.brokers
+            }
             situation = self._situation(now)
             voters = situation.roster.voters if situation.roster else ()
-            silent = {each.node_id: self._memory.silent_for(each.node_id, now) for each in voters}
+            silent = {voter.node_id: self._memory.silent_for(voter.node_id, now) for voter in voters}
             status = await self._finish(describe(situation, down, service.node_id, silent, self._census))
         return replace(status, history=tuple(reversed(self._journal.history)))
 
@@ -176,7 +180,7 @@ class Rounds:
             settings,
             memory.standing(roster, settings, now),
             dict(self.sizes),
-            {each: service.disks(each) for each in image.brokers},
+            {broker_id: service.disks(broker_id) for broker_id in image.brokers},
             roster,
             memory.departures,
             memory.freeing(now),
@@ -200,7 +204,7 @@ def _vote_due(situation: Situation) -> object:
 def _essence(situation: Situation) -> object:
     """The parts of a situation whose change calls for a new decision."""
     roster = situation.roster
-    voters = None if roster is None else [(each.node_id, each.is_alive) for each in roster.voters]
-    full = [each for each, disks in situation.disks.items() if any(disk.is_full for disk in disks)]
+    voters = None if roster is None else [(voter.node_id, voter.is_alive) for voter in roster.voters]
+    full = [broker_id for broker_id, disks in situation.disks.items() if any(disk.is_full for disk in disks)]
     vote = next_vote_change(situation)
     return situation.view.image.offset, situation.standing, sorted(situation.sizes), full, voters, vote

@@ -171,7 +171,7 @@ class ControllerEndpoints:
         """
         for link, broker_epoch in tuple(self._broker_epochs.items()):
             self._observe(BrokerConnected(link.peer_id, broker_epoch))
-        for link in [each for each in self._links if each not in self._broker_epochs]:
+        for link in [link for link in self._links if link not in self._broker_epochs]:
             broker = self._service.image.brokers.get(link.peer_id)
             if broker is None or broker.state is BrokerState.FENCED:
                 continue
@@ -251,7 +251,7 @@ class ControllerEndpoints:
             for together in _in_items(batches):
                 offset = together[-1].first_offset + len(together[-1].records)
                 yield CallResult(
-                    {"batches": [[each.first_offset, each.term, [*each.records]] for each in together]}
+                    {"batches": [[batch.first_offset, batch.term, [*batch.records]] for batch in together]}
                 )
             if not batches:
                 await changed.wait()

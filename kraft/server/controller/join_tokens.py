@@ -42,4 +42,6 @@ def serve_rotation(handlers: Handlers, service: ControllerService, *, has_token:
 
 
 def _has_spread(service: ControllerService, offset: int) -> bool:
-    return all(service.metadata_offset(each.broker_id) >= offset for each in service.image.active_brokers())
+    return all(
+        service.metadata_offset(broker.broker_id) >= offset for broker in service.image.active_brokers()
+    )

@@ -14,7 +14,9 @@ from metadata.image import BrokerImage, MetadataImage
 def present_learners(status: QuorumStatus, image: MetadataImage) -> list[VoterStatus]:
     """The learners, without the stopped nodes that were unregistered. The quorum forgets those only later."""
     return [
-        each for each in status.learners if each.is_linked or each.node_id not in image.unregistered_brokers
+        learner
+        for learner in status.learners
+        if learner.is_linked or learner.node_id not in image.unregistered_brokers
     ]
 
 
@@ -53,22 +55,28 @@ class QuorumDescriber:
         def wall(seconds: float | None) -> int:
             return -1 if seconds is None else round(seconds * 1000) + offset
 
-        def controller(each: VoterStatus, address: tuple[str, int], *, is_learner: bool) -> QuorumReplica:
-            times = wall(each.last_response), wall(each.last_caught_up)
-            directory_id = each.directory_id if self._driver.voters.is_dynamic else None  # as in Kafka
+        def controller(member: VoterStatus, address: tuple[str, int], *, is_learner: bool) -> QuorumReplica:
+            times = wall(member.last_response), wall(member.last_caught_up)
+            directory_id = member.directory_id if self._driver.voters.is_dynamic else None  # as in Kafka
             return QuorumReplica(
-                each.node_id, each.log_end_offset, *times, *address, directory_id, is_learner, each.is_live
+                member.node_id,
+                member.log_end_offset,
+                *times,
+                *address,
+                directory_id,
+                is_learner,
+                member.is_live,
             )
 
-        voters = [controller(each, addresses[each.node_id], is_learner=False) for each in status.voters]
+        voters = [controller(voter, addresses[voter.node_id], is_learner=False) for voter in status.voters]
         learners = [
-            controller(each, (each.host, each.port), is_learner=True)
-            for each in present_learners(status, self._service.image)
+            controller(learner, (learner.host, learner.port), is_learner=True)
+            for learner in present_learners(status, self._service.image)
         ]
-        controllers = {each.node_id for each in (*voters, *learners)}
+        controllers = {node.node_id for node in (*voters, *learners)}
         brokers = self._service.image.brokers
         observers = [
-            self._observer(each, wall) for each in brokers.values() if each.broker_id not in controllers
+            self._observer(broker, wall) for broker in brokers.values() if broker.broker_id not in controllers
         ]
         return QuorumDescription(
             -1 if status.leader_id is None else status.leader_id,

@@ -117,9 +117,9 @@ class QuorumEntry:
         """The fenced nodes that are no voters. A reverted first node leads alone, and looks for nobody."""
         brokers = self._service.image.brokers.values() if self._settings.are_brokers_controllers else ()
         return {
-            each.broker_id: (each.node_endpoint.host, each.node_endpoint.port)
-            for each in brokers
-            if each.fenced and each.process_of is None and not self._driver.knows(each.broker_id)
+            broker.broker_id: (broker.node_endpoint.host, broker.node_endpoint.port)
+            for broker in brokers
+            if broker.fenced and broker.process_of is None and not self._driver.knows(broker.broker_id)
         }
 
     def _leader_id(self) -> int | None:
@@ -147,7 +147,7 @@ class QuorumEntry:
 
     def _servers(self) -> list[tuple[str, int]]:
         known = dict.fromkeys((*self._settings.servers, *self._settings.later_servers()))
-        return [each for each in known if each != self._driver.own.address]
+        return [server for server in known if server != self._driver.own.address]
 
     async def _search(self) -> None:
         servers = self._servers()
@@ -164,15 +164,17 @@ class QuorumEntry:
                         await connected.wait()
                 connected.clear()
                 replies = await asyncio.gather(*map(known_quorum, peers))
-                found = [(peer, each) for peer, each in zip(peers, replies, strict=True) if each is not None]
+                found = [
+                    (peer, quorum) for peer, quorum in zip(peers, replies, strict=True) if quorum is not None
+                ]
                 if found and self._leader_id() is None:
                     self._driver.suggest(_hints(found))
                 if self._monotonic() - began >= REPORT_AFTER and not self._driver.is_voter:
-                    self._report(peers, [each for _, each in found])
+                    self._report(peers, [quorum for _, quorum in found])
         self._logged = ""
 
     def _report(self, peers: Sequence[Peer], found: Sequence[KnownQuorum]) -> None:
-        known = [each for each in found if each.voters and each.node_id != self._driver.node_id]
+        known = [quorum for quorum in found if quorum.voters and quorum.node_id != self._driver.node_id]
         if not known:
             states = (str(peer.last_error or "{}:{} knows no quorum".format(*peer.address)) for peer in peers)
             reason = "; ".join(states)
@@ -180,10 +182,10 @@ class QuorumEntry:
                 "Start the controllers, or correct controller.quorum.bootstrap.servers. "
                 "The first controller of a new cluster needs controller.quorum.standalone=true."
             )
-        elif not any(each.is_dynamic for each in known):
+        elif not any(quorum.is_dynamic for quorum in known):
             reason = "the quorum is static"
             advice = f"Run `kraft features upgrade {KRAFT_VERSION}`."
-        elif all(each.leader_id is None for each in known):
+        elif all(quorum.leader_id is None for quorum in known):
             reason = "the quorum has no active controller"
             advice = "Start a majority of the voters."
             advice += " If their disks are lost, use `kraft-node recover`; see docs/recovery.md."
@@ -201,6 +203,6 @@ class QuorumEntry:
 def _hints(found: Sequence[tuple[Peer, KnownQuorum]]) -> dict[int, tuple[str, int]]:
     """The addresses to try. Those from a controller with a leader win, and those that have just worked."""
     hints: dict[int, tuple[str, int]] = {}
-    for _, each in sorted(found, key=lambda pair: pair[1].leader_id is not None):
-        hints.update(each.voters)
-    return hints | {each.node_id: peer.address for peer, each in found}
+    for _, quorum in sorted(found, key=lambda pair: pair[1].leader_id is not None):
+        hints.update(quorum.voters)
+    return hints | {quorum.node_id: peer.address for peer, quorum in found}

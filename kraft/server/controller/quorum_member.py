@@ -167,7 +167,7 @@ class QuorumMember:
         """The newest voters; empty until a learner has found its quorum."""
         voters = self.driver.voters
         if voters.is_dynamic:
-            return {each.node_id: each.address for each in voters.voters}
+            return {voter.node_id: voter.address for voter in voters.voters}
         configured = {self.driver.node_id: self.driver.own.address, **self._setup.voters}
         return {node_id: configured[node_id] for node_id in voters.ids}
 

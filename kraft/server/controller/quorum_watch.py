@@ -65,7 +65,7 @@ class QuorumWatch:
         reason = self._reason(view, now)
         if self._logged is None or (reason != self._logged[0] and now - self._logged[1] >= REPEAT_AFTER):
             self._logged = reason, now
-            reachable = sum(each == self._config.node_id or each in view.connected for each in voters)
+            reachable = sum(voter == self._config.node_id or voter in view.connected for voter in voters)
             needed = len(voters) // 2 + 1
             key = "controller.quorum.bootstrap.servers" if view.is_dynamic else "controller.quorum.voters"
             moved = f"Start the voters. If their addresses have changed, set {key} to the new addresses."

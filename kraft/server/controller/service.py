@@ -201,7 +201,7 @@ class ControllerService:
     def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
         """See `MetadataLogListener`."""
         contents = snapshot_contents(snapshot)
-        notes = [each for each in contents.records if isinstance(each, NoOpRecord)]
+        notes = [record for record in contents.records if isinstance(record, NoOpRecord)]
         return partial(self._install_snapshot, self._loader.load_contents(contents, next_offset), notes)
 
     def _install_snapshot(self, replace_image: Callable[[], None], notes: Sequence[NoOpRecord]) -> None:

@@ -69,9 +69,9 @@ class StrandedBrokers:
         now = self._monotonic()
         linked = self._linked()
         searches = {
-            (standby, each): times
-            for (standby, each), times in self._searches.items()
-            if each not in linked and now - times[1] < FORGET_AFTER
+            (standby, searcher): times
+            for (standby, searcher), times in self._searches.items()
+            if searcher not in linked and now - times[1] < FORGET_AFTER
         }
         self._searches = searches
         if broker_id in linked or broker_id not in self._service.image.brokers:
@@ -79,8 +79,8 @@ class StrandedBrokers:
         key = link.peer_id, broker_id
         searches[key] = searches.get(key, (now, now))[0], now
         stranded = sorted(
-            each
-            for (standby, each), (first, last) in searches.items()
+            searcher
+            for (standby, searcher), (first, last) in searches.items()
             if standby == link.peer_id and last - first >= SEARCH_TIMEOUT
         )
         brokers = self._service.image.brokers

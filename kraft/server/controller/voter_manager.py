@@ -95,20 +95,24 @@ class VoterManager:
         status = driver.status()
         learners = tuple(
             replace(
-                self._entry(each),
-                was_removed=voter_rules.was_removed(marks, each.node_id, each.directory_id),
-                is_returning=voter_rules.is_returning(marks, each.node_id),
+                self._entry(learner),
+                was_removed=voter_rules.was_removed(marks, learner.node_id, learner.directory_id),
+                is_returning=voter_rules.is_returning(marks, learner.node_id),
             )
-            for each in sorted(present_learners(status, self._service.image), key=lambda each: each.node_id)
+            for learner in sorted(
+                present_learners(status, self._service.image), key=lambda learner: learner.node_id
+            )
         )
-        linked = {each.node_id for each in status.learners if each.is_linked}  # no other can catch up
+        linked = {
+            learner.node_id for learner in status.learners if learner.is_linked
+        }  # no other can catch up
         is_changing = (
             self._changing.locked()
             or driver.is_changing
             or any(
-                each.is_alive and (each.is_returning or driver.voters.get(each.node_id))
-                for each in learners
-                if each.node_id in linked
+                learner.is_alive and (learner.is_returning or driver.voters.get(learner.node_id))
+                for learner in learners
+                if learner.node_id in linked
             )
         )
         voters = tuple(map(self._entry, status.voters))
@@ -312,7 +316,7 @@ class VoterManager:
 
     def _applied(self, link: Link, _value: Any) -> None:
         now = self._monotonic()
-        recent = {each: at for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS}
+        recent = {node_id: at for node_id, at in self._applied_at.items() if now - at < APPLICATION_LASTS}
         self._applied_at = recent | {link.peer_id: now}
 
     def _applicants(self) -> list[int]:
@@ -320,7 +324,7 @@ class VoterManager:
         if autopilot.is_enabled(self._service.image):
             return []
         now = self._monotonic()
-        return [each for each, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
+        return [node_id for node_id, at in self._applied_at.items() if now - at < APPLICATION_LASTS]
 
     def _note_failure(self, error: KafkaError) -> float:
         """Log a lasting failure once. Returns the seconds until the next attempt."""

@@ -27,14 +27,14 @@ class ListenerChoice:
 
         The console never shows the node's certificate, because each user would then act as the node.
         """
-        ordered = sorted(protocols.items(), key=lambda each: each[0] != self._usual)
-        usable = [each for name, protocol in ordered if (each := self._usable(name, protocol))]
+        ordered = sorted(protocols.items(), key=lambda listener: listener[0] != self._usual)
+        usable = [offered for name, protocol in ordered if (offered := self._usable(name, protocol))]
         # A controller's own file may say nothing of the brokers' logins.
-        has_sasl = any(SecurityProtocol[each].uses_sasl for each in protocols.values())
+        has_sasl = any(SecurityProtocol[protocol].uses_sasl for protocol in protocols.values())
         if usable and not (self._config.needs_login or has_sasl):
             return usable[0]
-        if with_login := [each for each in usable if each.has_login]:
-            return min(with_login, key=lambda each: not each.has_tls)
+        if with_login := [listener for listener in usable if listener.has_login]:
+            return min(with_login, key=lambda listener: not listener.has_tls)
         reason = "the console needs a login, but no listener of the brokers accepts a password or token alone"
         advice = "Add a listener with SASL, or run `kraft console` with your own certificate."
         raise ApiError(403, "denied", reason, advice)
@@ -64,7 +64,7 @@ class ListenerChoice:
     def trusted(self, listener: BrokerListener) -> list[str]:
         """The listener's trust store and this node's own chain for the listener, as PEM. Raises ApiError."""
         if (own := self._tls.current(listener.name)) is not None:
-            return [ssl.DER_cert_to_PEM_cert(each.der) for each in own.certificates]
+            return [ssl.DER_cert_to_PEM_cert(certificate.der) for certificate in own.certificates]
         if not listener.has_tls:
             return []
         from kraft.client.security.stores import pem_blocks
@@ -78,7 +78,7 @@ class ListenerChoice:
                 text = read_trust_store(settings[_TRUST_FILE], settings["ssl.truststore.password"] or None)
         except SettingsError as error:
             raise ApiError(503, "unavailable", str(error).rstrip("."), f"Correct {_TRUST_FILE}.") from None
-        certificates = [each for each in pem_blocks(text) if each.startswith("-----BEGIN CERTIFICATE-")]
+        certificates = [block for block in pem_blocks(text) if block.startswith("-----BEGIN CERTIFICATE-")]
         if listener.trusts_system and (links := self._tls.current(self._config.network.node_listener_name)):
-            certificates += (ssl.DER_cert_to_PEM_cert(each.der) for each in links.certificates)
+            certificates += (ssl.DER_cert_to_PEM_cert(certificate.der) for certificate in links.certificates)
         return certificates

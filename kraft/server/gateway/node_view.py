@@ -90,12 +90,18 @@ class LocalClusterView:
     def listener_protocols(self) -> dict[str, str]:
         """The protocols of the active brokers' listeners, in the order of the first broker."""
         brokers = self._state()[0].brokers_for_clients()
-        return {at.listener: each.security_protocol(at.listener) for each in brokers for at in each.endpoints}
+        return {
+            at.listener: broker.security_protocol(at.listener)
+            for broker in brokers
+            for at in broker.endpoints
+        }
 
     def broker_addresses(self, listener: str) -> tuple[str, ...]:
         """The active brokers' addresses of `listener`."""
-        endpoints = (each.endpoint(listener) for each in self._state()[0].brokers_for_clients())
-        return tuple(str(Address(each.host, each.port)) for each in endpoints if each is not None)
+        endpoints = (broker.endpoint(listener) for broker in self._state()[0].brokers_for_clients())
+        return tuple(
+            str(Address(endpoint.host, endpoint.port)) for endpoint in endpoints if endpoint is not None
+        )
 
     def _state(self) -> tuple[MetadataImage, int | None]:
         """The image, and the active controller's id."""

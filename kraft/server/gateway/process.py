@@ -40,7 +40,9 @@ class ConsoleProcess:
         """The files that fit this process's API, even if the package was upgraded under the node."""
         # The node's own variables may hold the cluster's secret.
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("KAFKA_", "KRAFT_"))}
-        environment |= {f"{TRUSTED_VARIABLE}{number}": each for number, each in enumerate(trusted)}
+        environment |= {
+            f"{TRUSTED_VARIABLE}{number}": certificate for number, certificate in enumerate(trusted)
+        }
         environment["PYTHONPATH"] = os.pathsep.join(sys.path)
         argument = msgspec.json.encode(settings).decode()
         command = [sys.executable, "-P", "-m", "kraft.admin.console.child", argument]

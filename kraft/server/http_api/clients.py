@@ -117,7 +117,7 @@ class CallerClients:
             if len(self._clients) >= MAX_CLIENTS:
                 if not (idle := self._idle()):
                     raise busy(f"The broker is at its limit of {MAX_CLIENTS} callers")
-                self._end(min(idle, key=lambda each: each.used_at))
+                self._end(min(idle, key=lambda kept_client: kept_client.used_at))
             self._clients[caller] = CallerClient(self._context, self._relay, caller)
         client = self._clients[caller]
         client.users += 1
@@ -128,7 +128,7 @@ class CallerClients:
             client.used_at = self._context.clock.monotonic()
 
     def _idle(self) -> list[CallerClient]:
-        return [each for each in self._clients.values() if not each.users]
+        return [client for client in self._clients.values() if not client.users]
 
     def _end(self, client: CallerClient) -> None:
         self._closing.start(self._clients.pop(client.caller).close())

@@ -29,7 +29,7 @@ _REFERENCE: Final = "#/components/schemas/{name}"
 @cache
 def description() -> dict[str, Any]:
     """The document."""
-    types = [each for route in ROUTES for each in (route.takes, *route.gives) if each is not None]
+    types = [kind for route in ROUTES for kind in (route.takes, *route.gives) if kind is not None]
     components = msgspec.json.schema_components(types, ref_template=_REFERENCE)[1]
     paths: dict[str, _Schema] = {}
     for route in ROUTES:

@@ -44,13 +44,15 @@ def page() -> str:
         for method, operation in methods.items()
     ]
     parts = [_HEAD, f"<title>{info['title']}</title><main><h1>{info['title']}</h1>"]
-    parts += [f"<p>{escape(each)}</p>" for each in info["description"].split("\n\n")]
+    parts += [f"<p>{escape(paragraph)}</p>" for paragraph in info["description"].split("\n\n")]
     parts.append('<p>For tools: <a href="/http/openapi.json">openapi.json</a></p><nav><table>')
-    for line, each in routes:
-        parts.append(f'<tr><th><a href="#{each["operationId"]}">{escape(each["summary"])}</a><td>{line}')
+    for line, operation in routes:
+        parts.append(
+            f'<tr><th><a href="#{operation["operationId"]}">{escape(operation["summary"])}</a><td>{line}'
+        )
     parts.append("</table></nav>")
-    for line, each in routes:
-        parts += _section(line, each)
+    for line, operation in routes:
+        parts += _section(line, operation)
     parts.append("<section><h2>Failures</h2><p>The status is the first three digits of the code.</p>")
     return "\n".join([*parts, *_object({"$ref": "RestFailure"}), "</section></main></html>"])
 
@@ -58,10 +60,10 @@ def page() -> str:
 def _section(line: str, operation: _Schema) -> Iterator[str]:
     yield f'<section id="{operation["operationId"]}"><h2>{escape(operation["summary"])}</h2>'
     yield f'<p class="route">{line}</p><p>{escape(operation["description"])}</p>'
-    if query := [each for each in operation["parameters"] if each["in"] == "query"]:
-        required = [each["name"] for each in query if each["required"]]
+    if query := [parameter for parameter in operation["parameters"] if parameter["in"] == "query"]:
+        required = [parameter["name"] for parameter in query if parameter["required"]]
         yield "<h3>Query</h3><table>"
-        yield from _rows({each["name"]: each["schema"] for each in query}, required, "")
+        yield from _rows({parameter["name"]: parameter["schema"] for parameter in query}, required, "")
         yield "</table>"
     for title, body in (
         ("Body", operation.get("requestBody")),
@@ -85,7 +87,7 @@ def _object(reference: _Schema) -> Iterator[str]:
 
 def _resolved(schema: _Schema) -> _Schema:
     """The schema with its first alternative that is not null, and with the target of its reference."""
-    merged = next((each for each in schema.get("anyOf", ()) if each.get("type") != "null"), {}) | schema
+    merged = next((branch for branch in schema.get("anyOf", ()) if branch.get("type") != "null"), {}) | schema
     target: _Schema = description()["components"]["schemas"].get(merged.get("$ref", "").split("/")[-1], {})
     return target | merged
 

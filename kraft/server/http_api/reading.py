@@ -73,7 +73,9 @@ async def read(call: RestCall) -> web.StreamResponse:
             data = cast("Received", result.records).view
             call.memory.check(call.principal)
             with call.memory.holding(call.principal, len(data)):
-                is_small = len(data) <= SMALL_BYTES and not any(each.compression for _, each in headers(data))
+                is_small = len(data) <= SMALL_BYTES and not any(
+                    header.compression for _, header in headers(data)
+                )
                 found = await aside(partial(_records, place, query, offset, result), is_small=is_small)
             if found.records or now() >= deadline:
                 break
@@ -143,13 +145,17 @@ def _records(place: TopicPartition, query: ReadQuery, offset: int, result: Fetch
     end = result.last_stable_offset if query.is_committed else result.high_watermark
     records: list[ShownRecord] = []
     size = 0
-    for each in decoded.records:
+    for decoded_record in decoded.records:
         if len(records) == query.max_records or size >= query.max_bytes:
-            return ReadRecords(records, each.offset, end)
-        size += record_size(each.key, each.value)
-        content = shown_content(each.key, each.value, each.headers, query.format)
+            return ReadRecords(records, decoded_record.offset, end)
+        size += record_size(decoded_record.key, decoded_record.value)
+        content = shown_content(
+            decoded_record.key, decoded_record.value, decoded_record.headers, query.format
+        )
         records.append(
-            record := ShownRecord(place.topic, place.partition, each.offset, each.timestamp, *content)
+            record := ShownRecord(
+                place.topic, place.partition, decoded_record.offset, decoded_record.timestamp, *content
+            )
         )
         size += headers_size([(header.name, header.value) for header in record.headers])
     return ReadRecords(records, decoded.next_offset, end)

@@ -300,7 +300,7 @@ def _pattern(path: str) -> re.Pattern[str]:
     return re.compile(re.sub(r"\{(\w+)\}", group, path) + "/?")
 
 
-_PATTERNS: Final = [(_pattern(each.path), each) for each in ROUTES]
+_PATTERNS: Final = [(_pattern(route.path), route) for route in ROUTES]
 
 
 def find_route(method: str, raw_path: str) -> tuple[RestRoute, dict[str, str]]:
@@ -311,7 +311,7 @@ def find_route(method: str, raw_path: str) -> tuple[RestRoute, dict[str, str]]:
     if method in matches:
         route, found = matches[method]
         names = {name: unquote(text, errors="surrogateescape") for name, text in found.groupdict().items()}
-        if not all(len(each) <= _LONGEST_NAME and each.isprintable() for each in names.values()):
+        if not all(len(value) <= _LONGEST_NAME and value.isprintable() for value in names.values()):
             raise RestError(400, f"A name may have at most {_LONGEST_NAME} printable characters, in UTF-8.")
         return route, names
     if matches:

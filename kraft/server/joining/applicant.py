@@ -72,24 +72,24 @@ def verdict(
         is_replica
         and token.may_found
         and is_first
-        and all(isinstance(each, Waiting) for each in answers.values())
+        and all(isinstance(answer, Waiting) for answer in answers.values())
     ):
         if len(set(answers.values())) < len(answers):
             return Deferred("two addresses of the join token lead to the same node")
         return NoClusterYet()
-    others = {address: each for address, each in answers.items() if each != Waiting(attempt)}
+    others = {address: answer for address, answer in answers.items() if answer != Waiting(attempt)}
     if not others:
         return Refused(
             "the join token names only this node, so there is no cluster to join. "
             "Use the token of a running node, or create a cluster with --init."
         )
-    if not any(isinstance(each, Deferred) for each in others.values()):
-        for each in others.values():
+    if not any(isinstance(answer, Deferred) for answer in others.values()):
+        for answer in others.values():
             # The name of a new replica often resolves some seconds after its start.
-            if isinstance(each, Refused) and not (is_replica and each.is_unreachable):
-                return each
-    states = [f"{address}: {_state(each)}" for address, each in others.items()]
-    is_unnamed = len(others) == len(answers) and all(isinstance(each, Silent) for each in others.values())
+            if isinstance(answer, Refused) and not (is_replica and answer.is_unreachable):
+                return answer
+    states = [f"{address}: {_state(answer)}" for address, answer in others.items()]
+    is_unnamed = len(others) == len(answers) and all(isinstance(answer, Silent) for answer in others.values())
     if is_replica and token.may_found and is_unnamed:
         states.append(_UNNAMED)
     return Deferred("; ".join(states))
@@ -144,7 +144,7 @@ async def _ask_all(token: JoinToken, application: Application) -> Granted | dict
 
 async def check_ports(network: NetworkConfig) -> None:
     """Raise JoinError if the node could not listen, before anything is stored."""
-    for address in (*(each.address for each in network.listeners), network.node_listener):
+    for address in (*(listener.address for listener in network.listeners), network.node_listener):
         try:
             for bound in await bind_host(*address):
                 bound.close()

@@ -79,10 +79,12 @@ class CertificateKeeper:
         await self._keep_files()
         own = self._standing()
         asked = self._members_to_ask(own)
-        answers = await asyncio.gather(*(self._members.compare(each, own.version) for each in asked))
-        others = {address: each for address, each in zip(asked, answers, strict=True) if each is not None}
-        self._level |= {address for address, each in others.items() if each.version == own.version}
-        offered = [each.authority for each in others.values() if each.authority is not None]
+        answers = await asyncio.gather(*(self._members.compare(address, own.version) for address in asked))
+        others = {
+            address: answer for address, answer in zip(asked, answers, strict=True) if answer is not None
+        }
+        self._level |= {address for address, answer in others.items() if answer.version == own.version}
+        offered = [answer.authority for answer in others.values() if answer.authority is not None]
         obstacle = obstacle_to_step(own, others, self._members.voters) if own.is_due else None
         try:
             if offered:
@@ -189,7 +191,7 @@ def _read_progress(folder: CertificateFolder) -> tuple[RolloverProgress, str]:
     progress = SharedAuthority(folder).progress()
     if (chain := folder.next_chain()) and not Validity.of(chain).covers(folder.now):
         return progress, "finds the new authority out of date. Check the clocks, or start the rollover again."
-    if chain and all(each.certificate != chain[-1] for each in folder.authorities()):
+    if chain and all(authority.certificate != chain[-1] for authority in folder.authorities()):
         return progress, "lacks the new authority in ca.pem. Start the rollover again."
     return progress, ""
 
@@ -201,7 +203,7 @@ def _export(folder: CertificateFolder) -> Authority:
 
 def _adopt(folder: CertificateFolder, offered: Collection[Authority]) -> None:
     shared = SharedAuthority(folder)
-    latest = max(offered, key=lambda each: each.progress.version)
+    latest = max(offered, key=lambda authority: authority.progress.version)
     if latest.progress.version > shared.progress().version:  # a command may have come in between
         folder.keep_old_key(unless=latest.key)
         shared.adopt(latest)
@@ -216,8 +218,8 @@ def _take_step(folder: CertificateFolder, version: Version) -> None:
 def _renew_others(folder: CertificateFolder) -> None:
     """Renew the certificates that the operator has issued in this folder, as the step `issue` does."""
     with contextlib.suppress(CertificateFolderError):  # `kraft certificates list` names a damaged file
-        for each in folder.of_other_authorities():
-            folder.renew(each)
+        for stored in folder.of_other_authorities():
+            folder.renew(stored)
 
 
 def _reason(error: Exception) -> str:

@@ -92,7 +92,8 @@ class _Members:
         """The highest level that each registered node supports."""
         return {
             Address(*broker.node_endpoint): max(
-                (each.max_version for each in broker.features if each.name == CLUSTER_VERSION), default=0
+                (feature.max_version for feature in broker.features if feature.name == CLUSTER_VERSION),
+                default=0,
             )
             for broker in self._broker.metadata.image.brokers.values()
             if broker.process_of is None

@@ -30,7 +30,7 @@ from metadata.configs.join_keys import (
 )
 
 _ID_BYTES: Final = 16
-_KEYS: Final = frozenset({"cluster.id", *(each.name for each in JOINING)})
+_KEYS: Final = frozenset({"cluster.id", *(key.name for key in JOINING)})
 
 
 class Declaration(msgspec.Struct, frozen=True):
@@ -67,7 +67,9 @@ class Declaration(msgspec.Struct, frozen=True):
 def read_declaration(start: Start) -> Declaration:
     """Raises ConfigError."""
     given = start.given.items()
-    reader = SettingsReader({key: each for key, each in given if key in _KEYS or "config.providers" in key})
+    reader = SettingsReader(
+        {key: setting for key, setting in given if key in _KEYS or "config.providers" in key}
+    )
     resolve_references(reader, start.machine.environment)
     declared = Declaration(
         secret=reader.take(JOIN_SECRET, _parse_secret, secret=True) or b"",
@@ -115,7 +117,7 @@ def _derive(join_secret: bytes) -> tuple[str, bytes]:
 
 def _is_same_host(one: str, other: str) -> bool:
     """Whether two names are equal, or one lacks only a search domain."""
-    shorter, longer = sorted((f"{each.lower().rstrip('.')}." for each in (one, other)), key=len)
+    shorter, longer = sorted((f"{host.lower().rstrip('.')}." for host in (one, other)), key=len)
     return longer.startswith(shorter)
 
 

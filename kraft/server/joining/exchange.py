@@ -67,7 +67,7 @@ class Question(msgspec.Struct, frozen=True):
 def fingerprints(trusted: str) -> list[str]:
     """The SHA-256 of each certificate in a trust store. Raises ValueError."""
     blocks = re.findall(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", trusted, re.DOTALL)
-    return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(each)).hexdigest() for each in blocks]
+    return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(block)).hexdigest() for block in blocks]
 
 
 class Granted(msgspec.Struct, frozen=True, tag=True):

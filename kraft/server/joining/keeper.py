@@ -223,9 +223,9 @@ class MembershipKeeper:
         own = image.brokers.get(self._config.node_id)
         if own is None or not self._secrets.admin_password:
             return
-        for each in own.endpoints:
-            if own.security_protocol(each.listener) == "SASL_SSL":
-                bootstrap = str(Address(each.host, each.port))
+        for endpoint in own.endpoints:
+            if own.security_protocol(endpoint.listener) == "SASL_SSL":
+                bootstrap = str(Address(endpoint.host, endpoint.port))
                 if self._owes_clients:  # only once, since an operator may take the password off the disk
                     self._secure.write_clients(bootstrap, self._secrets.admin_password)
                     self._owes_clients = False
@@ -277,14 +277,15 @@ def _has_credential(key: ScramKey, image: MetadataImage) -> bool:
 
 
 def _has_other_admin(image: MetadataImage, password: bytes) -> bool:
-    stored = (each for key, each in image.scram_credentials.items() if key.user == ADMIN)
+    stored = (credential for key, credential in image.scram_credentials.items() if key.user == ADMIN)
     return any(
-        derive_keys(each.mechanism.label, password, each.salt, each.iterations).stored_key != each.stored_key
-        for each in stored
+        derive_keys(credential.mechanism.label, password, credential.salt, credential.iterations).stored_key
+        != credential.stored_key
+        for credential in stored
     )
 
 
 def _nodes(image: MetadataImage) -> dict[int, Address]:
     """The node listeners of the registered brokers with the lowest ids. Further processes admit no node."""
-    nodes = sorted(each for each, broker in image.brokers.items() if broker.process_of is None)
-    return {each: Address(*image.brokers[each].node_endpoint) for each in nodes[:MAX_ADDRESSES]}
+    nodes = sorted(node_id for node_id, broker in image.brokers.items() if broker.process_of is None)
+    return {node_id: Address(*image.brokers[node_id].node_endpoint) for node_id in nodes[:MAX_ADDRESSES]}

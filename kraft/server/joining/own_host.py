@@ -90,7 +90,7 @@ def routed_addresses(*, default_only: bool) -> Iterator[str]:
 
 def _named_addresses() -> Iterator[str]:
     with contextlib.suppress(OSError, UnicodeError):
-        yield from (str(each[4][0]) for each in socket.getaddrinfo(socket.gethostname(), None))
+        yield from (str(info[4][0]) for info in socket.getaddrinfo(socket.gethostname(), None))
 
 
 def routed_interfaces(table: str, *, default_only: bool = False) -> list[str]:

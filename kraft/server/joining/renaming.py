@@ -26,7 +26,7 @@ def is_copy(stored: MembershipFile, host: str, declared: Declaration) -> bool:
 def has_changed_unasked(stored: MembershipFile, host: str, declared: Declaration) -> bool:
     """Whether the advertised `host` is new, and the settings do not say why."""
     return not is_same_host(host, stored.host) and not any(
-        is_same_host(each, stored.host) for each in (declared.moved_from, declared.copied_from)
+        is_same_host(former_host, stored.host) for former_host in (declared.moved_from, declared.copied_from)
     )
 
 

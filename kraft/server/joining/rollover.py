@@ -19,7 +19,7 @@ def obstacle_to_step(own: Standing, others: Mapping[Address, Standing], voters: 
             return f"the node at {address} {other.obstacle}"
         if other.version != own.version:
             return f"the node at {address} has not completed the last step. See its log."
-    agreeing = sum(each.is_due for each in (own, *others.values()))
+    agreeing = sum(progress.is_due for progress in (own, *others.values()))
     needed = voters // 2 + 1
     if agreeing < needed:
         return (

@@ -57,11 +57,14 @@ FURTHER_HOSTS: Final = "node.certificate.hosts"
 def _hosts(config: NodeConfig) -> tuple[str, ...]:
     """The hosts for which a node's certificate must be valid. Raises JoinError."""
     network = config.network
-    advertised = (network.advertised_node_listener, *(each.address for each in network.advertised_listeners))
+    advertised = (
+        network.advertised_node_listener,
+        *(listener.address for listener in network.advertised_listeners),
+    )
     further = config.settings[FURTHER_HOSTS]
     assert isinstance(further, tuple)
     try:
-        return normal_hosts([*(each.host for each in advertised), *further, *LOOPBACK])
+        return normal_hosts([*(address.host for address in advertised), *further, *LOOPBACK])
     except ValueError as error:
         raise JoinError(str(error)) from None
 
@@ -105,8 +108,8 @@ class SecureFiles:
             users = parse_initial_users(path.read_text("utf-8")) if exists(path) else []
         except ValueError as error:
             raise JoinError(f"{path}: is damaged: {error}. Remove the file.") from None
-        if all(each.name != ADMIN for each in users):
-            admin = [initial_user(ADMIN, admin_password, each) for each in MECHANISMS]
+        if all(user.name != ADMIN for user in users):
+            admin = [initial_user(ADMIN, admin_password, mechanism) for mechanism in MECHANISMS]
             write_initial_users(self._directory, [*users, *admin])
 
     def authority(self) -> Authority:
@@ -201,7 +204,7 @@ class SecureFiles:
     def update_clients(self, bootstrap: str, admin_password: str) -> None:
         """Give the admin's files the present address and authority. Deleted and edited files stay so."""
         clients = self._layout.clients
-        present = {each.name: each.read_text("utf-8", "replace") for each in clients.glob(f"{ADMIN}[._]*")}
+        present = {path.name: path.read_text("utf-8", "replace") for path in clients.glob(f"{ADMIN}[._]*")}
         login = ClientLogin(bootstrap, ADMIN, admin_password, self._layout.trust_store)
         for name, text in login.outdated_files(present).items():
             replace_file(clients / name, text)

@@ -38,7 +38,7 @@ _NO_VOTERS: Final = (
 def member_config(start: Start, membership: MembershipFile) -> NodeConfig:
     """The configuration of a member at `membership.host`. Raises ConfigError."""
     roles = set(parse_items(start.text("process.roles")))
-    if roles and roles != {each.value for each in Role}:
+    if roles and roles != {role.value for role in Role}:
         raise start.mistake(
             "process.roles", "a node with --init or --join has both roles. Remove the setting"
         )
@@ -76,7 +76,7 @@ def _omitted_defaults(start: Start, own: Mapping[str, str], *, are_kept: bool) -
         if key not in own or key not in start.given:
             continue
         given = _items(start.text(key), separator)
-        omitted = separator.join(each for each in _items(own[key], separator) if each not in given)
+        omitted = separator.join(item for item in _items(own[key], separator) if item not in given)
         if omitted and are_kept:
             yield f"{key} also has {omitted}. Add that to the value, or drop it with {_KEEP}=false."
         elif omitted:
@@ -121,14 +121,14 @@ def _single_voter(start: Start, membership: MembershipFile) -> VoterAddress | No
         voters = parse_voters(start.text(VOTERS))
     except ValueError as error:
         raise start.mistake(VOTERS, str(error)) from None
-    if any(each.node_id != membership.node_id for each in voters):
+    if any(voter.node_id != membership.node_id for voter in voters):
         raise start.mistake(VOTERS, "with --init and --join, the cluster chooses its voters. " + _NO_VOTERS)
     return next(iter(voters), None)
 
 
 def _listener_names(listeners: str) -> set[str]:
     try:
-        return {each.name for each in parse_listeners(listeners)}
+        return {listener.name for listener in parse_listeners(listeners)}
     except ValueError:
         return set()  # `build_config` reports the mistake
 

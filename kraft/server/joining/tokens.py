@@ -71,10 +71,10 @@ def founding_token(addresses: Sequence[Address], *, is_secure: bool) -> JoinToke
 def parse_nodes(text: str) -> tuple[Address, ...]:
     """The first nodes of a cluster, from a list of `host[:port]`. Raises ValueError."""
     items = parse_items(text)
-    with_ports = (each if ":" in each.rpartition("]")[2] else f"{each}:{DEFAULT_NODE_PORT}" for each in items)
+    with_ports = (item if ":" in item.rpartition("]")[2] else f"{item}:{DEFAULT_NODE_PORT}" for item in items)
     addresses = parse_servers(",".join(with_ports))
     if not 0 < len(addresses) <= MAX_ADDRESSES or any(
-        each.is_wildcard or " " in each.host for each in addresses
+        address.is_wildcard or " " in address.host for address in addresses
     ):
         raise ValueError(
             f"a token must list 1 to {MAX_ADDRESSES} nodes, at addresses that the nodes can reach"

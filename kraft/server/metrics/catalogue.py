@@ -792,4 +792,4 @@ SECTIONS: Final = (
 
 def metrics_of(section: type) -> dict[str, MetricSpec]:
     """The metrics of a section, by attribute name."""
-    return {name: each for name, each in vars(section).items() if isinstance(each, MetricSpec)}
+    return {name: spec for name, spec in vars(section).items() if isinstance(spec, MetricSpec)}

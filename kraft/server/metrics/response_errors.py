@@ -34,9 +34,13 @@ def _codes_of(struct: type[Message]) -> _Codes:
 
 def _listed_structs(hint: Any) -> Iterator[type[Message]]:
     """The struct of `list[Struct]`, or of such a list that may be None."""
-    for each in (hint, *get_args(hint)):
-        if get_origin(each) is list:
-            yield from (it for it in get_args(each) if isinstance(it, type) and issubclass(it, Message))
+    for candidate in (hint, *get_args(hint)):
+        if get_origin(candidate) is list:
+            yield from (
+                argument
+                for argument in get_args(candidate)
+                if isinstance(argument, type) and issubclass(argument, Message)
+            )
 
 
 class ResponseErrors:

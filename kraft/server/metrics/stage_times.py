@@ -33,7 +33,7 @@ class StageTimes:
         """Each quantile of each stage in milliseconds, over both windows; empty without events."""
         stages = [sorted(times) for times in zip(*self._previous, *self._current, strict=True)]
         return {
-            each: [round(times[int(float(each) * len(times))] * 1000, 3) for times in stages]
-            for each in QUANTILES
+            quantile: [round(times[int(float(quantile) * len(times))] * 1000, 3) for times in stages]
+            for quantile in QUANTILES
             if stages
         }

@@ -69,9 +69,11 @@ class CloudStore:
         self._endpoint = options.endpoint
         try:
             with without_other_logins(url.scheme, options.store):
-                clients = {each: _new_client(url, options, each.options) for each in options.digests}
+                clients = {digest: _new_client(url, options, digest.options) for digest in options.digests}
                 self._store = clients[options.digests[-1]] if clients else _new_client(url, options, {})
-                digests = [self._puts_with(each, client, url, options) for each, client in clients.items()]
+                digests = [
+                    self._puts_with(digest, client, url, options) for digest, client in clients.items()
+                ]
         except (BaseError, OSError, ValueError) as error:
             reason = str(error)
             for value in (*options.store.values(), *options.client.values()):

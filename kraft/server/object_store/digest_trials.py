@@ -41,7 +41,7 @@ class DigestChoice:
         self._digests = digests
         self._chosen = digests[-1]
         self._is_verified = False
-        self._next_trial = -math.inf if any(each.put_wrong for each in digests) else math.inf
+        self._next_trial = -math.inf if any(digest.put_wrong for digest in digests) else math.inf
 
     async def send(self, name: str, data: Buffer) -> Receipt:
         """Put an object once, after a trial if one is due. Raises BucketError."""

@@ -55,7 +55,7 @@ def usable_processes(root: str = "") -> int:
 def _last_with_logs(log_dirs: Iterable[str]) -> tuple[int, str]:
     """The number and a folder of the last process that holds a partition's log; else 1."""
     for number in range(MAX_PROCESSES, 1, -1):
-        for folder in (folder_of(each, number) for each in log_dirs):
+        for folder in (folder_of(log_dir, number) for log_dir in log_dirs):
             try:
                 names = os.listdir(folder)
             except OSError:

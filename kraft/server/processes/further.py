@@ -134,7 +134,7 @@ class FurtherProcesses:
     def _running_at(self, deadline: float) -> list[_Child]:
         """Block until all processes have ended, or until `deadline`. Returns those that still run."""
         while True:
-            running = [each for each in self._children if not each.reap(posix.os.WNOHANG)]
+            running = [child for child in self._children if not child.reap(posix.os.WNOHANG)]
             if not running or time.monotonic() >= deadline:
                 return running
             time.sleep(_REAP_INTERVAL)
@@ -150,8 +150,8 @@ class FurtherProcesses:
     def _fork(self, run: Callable[[], NoReturn], ours: socket.socket) -> int:
         pid: int = posix.os.fork()
         if pid == 0:
-            for each in (ours, *(child.channel for child in self._children)):
-                each.close()
+            for channel in (ours, *(child.channel for child in self._children)):
+                channel.close()
             if self._config.process.ready_fd is not None:
                 with contextlib.suppress(OSError):
                     os.close(self._config.process.ready_fd)
@@ -171,7 +171,7 @@ class FurtherProcesses:
         try:
             async with asyncio.TaskGroup() as group:
                 release = group.create_task(self._release(cluster_id))
-                watches = [group.create_task(self._watch(each, started, stop)) for each in self._children]
+                watches = [group.create_task(self._watch(child, started, stop)) for child in self._children]
                 await asyncio.wait(watches)
                 release.cancel()
         finally:
@@ -212,31 +212,31 @@ class FurtherProcesses:
     @property
     def have_started(self) -> bool:
         """Whether every further process has reported its addresses."""
-        return all(each.addresses for each in self._children)
+        return all(child.addresses for child in self._children)
 
     @property
     def broker_ids(self) -> list[int]:
-        return [each.broker_id for each in self._children]
+        return [child.broker_id for child in self._children]
 
     def not_serving(self) -> list[str]:
         """A reason for each process that does not serve. The controller fences a process that hangs."""
         if self._waits_for is not None:
             return [self._waits_for]
         return [
-            f"broker {each.broker_id} {'does not serve' if each.addresses else 'is starting'}"
-            for each in self._children
-            if not (each.addresses and self._metadata.image.is_active(each.broker_id))
+            f"broker {child.broker_id} {'does not serve' if child.addresses else 'is starting'}"
+            for child in self._children
+            if not (child.addresses and self._metadata.image.is_active(child.broker_id))
         ]
 
     def described(self) -> list[dict[str, object]]:
         """The processes for `/status`. `node` is the address of a process's own HTTP routes."""
         return [
             {
-                "node_id": each.broker_id,
-                "pid": each.pid,
-                "node": each.addresses and str(Address(*each.addresses.node)),
+                "node_id": child.broker_id,
+                "pid": child.pid,
+                "node": child.addresses and str(Address(*child.addresses.node)),
             }
-            for each in self._children
+            for child in self._children
         ]
 
     # -- the end ----------------------------------------------------------------------------------

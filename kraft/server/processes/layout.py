@@ -48,7 +48,7 @@ def _config_of(node: NodeConfig, number: int, controller: Address) -> NodeConfig
         servers = tuple(dict.fromkeys((controller, *cluster.bootstrap_servers)))
         cluster = replace(cluster, voters=(), bootstrap_servers=servers)
     network = _shifted_network(node.network, (number - 1) * PORT_STEP)
-    log_dirs = tuple(folder_of(each, number) for each in node.log_dirs)
+    log_dirs = tuple(folder_of(directory, number) for directory in node.log_dirs)
     metadata_dir = folder_of(node.metadata_dir, number)
     shown = {
         "node.id": str(broker_id),
@@ -62,7 +62,10 @@ def _config_of(node: NodeConfig, number: int, controller: Address) -> NodeConfig
         "metadata.log.dir": metadata_dir,
     }
     if isinstance(cordoned := node.settings[CORDONED_LOG_DIRS], tuple) and cordoned:
-        names = (each if each == ALL_DIRECTORIES else folder_of(each, number) for each in cordoned)
+        names = (
+            directory if directory == ALL_DIRECTORIES else folder_of(directory, number)
+            for directory in cordoned
+        )
         shown[CORDONED_LOG_DIRS] = ",".join(names)
     return replace(
         node,
@@ -106,15 +109,17 @@ def _text(listeners: Iterable[ListenerAddress]) -> str:
 
 
 def _problem(node: NodeConfig, further: list[NodeConfig]) -> str | None:
-    voters = {each.node_id for each in node.cluster.voters}
+    voters = {voter.node_id for voter in node.cluster.voters}
     for number, config in enumerate(further, 2):
         if config.node_id in voters or config.node_id > _LAST_ID:
             return f"process {number} cannot have the id {config.node_id}. Choose another node.id"
         network = config.network
         advertised = (*dict(network.advertised_listeners).values(), network.advertised_node_listener)
-        if (port := max(each.port for each in (*_bound(config), *advertised))) > _LAST_PORT:
+        if (port := max(address.port for address in (*_bound(config), *advertised))) > _LAST_PORT:
             return f"process {number} would need port {port}. Choose lower ports"
-    bound = [(number, each) for number, config in enumerate((node, *further), 1) for each in _bound(config)]
+    bound = [
+        (number, address) for number, config in enumerate((node, *further), 1) for address in _bound(config)
+    ]
     for (first, one), (second, other) in combinations(bound, 2):
         if one.overlaps(other):
             return (

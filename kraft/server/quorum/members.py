@@ -70,7 +70,7 @@ class Members:
             for member in (*([own] if self.is_voter else ()), *voting.values())
             if voters.is_dynamic and member.port and voters.get(member.node_id) not in (member, None)
         )
-        stored = {each.node_id: each.address for each in (*voters.former, *voters.voters) if each.port}
+        stored = {voter.node_id: voter.address for voter in (*voters.former, *voters.voters) if voter.port}
         stated = {
             peer: member.address
             for peer, member in heard.items()

@@ -65,7 +65,7 @@ def plan_recovery(
     stored = Journal(list(findings.entries), Vote(0, None), findings.snapshot).voters
     fixed = sorted(identity.voters or configured)
     known = stored or VoterSet(
-        tuple(Voter(each, NO_DIRECTORY, *configured.get(each, ("", 0))) for each in fixed)
+        tuple(Voter(node_id, NO_DIRECTORY, *configured.get(node_id, ("", 0))) for node_id in fixed)
     )
     directory_id = own.directory_id if identity.seat is None else identity.seat.directory_id
     survivor = Voter(own.node_id, directory_id, *(known.get(own.node_id) or own).address)

@@ -41,7 +41,7 @@ class VoterSet(msgspec.Struct, frozen=True):
         """A set that the log stores."""
         by_id = {voter.node_id: voter for voter in voters}
         gone = {voter.node_id: voter for voter in former if voter.node_id not in by_id}
-        return cls(tuple(by_id[each] for each in sorted(by_id)), True, tuple(gone.values()))
+        return cls(tuple(by_id[node_id] for node_id in sorted(by_id)), True, tuple(gone.values()))
 
     @property
     def ids(self) -> tuple[int, ...]:

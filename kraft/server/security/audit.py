@@ -85,7 +85,9 @@ class AuditLog:
     """The audit log of one node. `now` gives monotonic seconds."""
 
     def __init__(self, categories: Collection[str], lines_per_period: int, now: Callable[[], float]) -> None:
-        self._categories = {each for each in Category if each.value.removeprefix("failed_") in categories}
+        self._categories = {
+            category for category in Category if category.value.removeprefix("failed_") in categories
+        }
         self._limit = lines_per_period
         self._now = now
         self._period_ends = -PERIOD
@@ -180,7 +182,7 @@ class AuditLog:
         if now >= self._period_ends:
             self.flush()
             self._period_ends = now + PERIOD
-            self._budgets = {each: _Budget() for each in self._categories}
+            self._budgets = {audited: _Budget() for audited in self._categories}
         budget = self._budgets[category]
         subject = subject[:LONGEST_TEXT]
         if category is Category.CHANGES and identity in budget.written:
@@ -254,4 +256,4 @@ def _printable(text: str) -> str:
         text = f"{text[:LONGEST_TEXT]}..."
     if text.isprintable():
         return text
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)

@@ -21,9 +21,11 @@ _EVENTS = Events("tls")
 
 def by_expiry(certificates: Iterable[CertificateInUse]) -> list[CertificateInUse]:
     """The certificates, the next to expire first. A subject counts once in a store, by its latest end."""
-    ordered = sorted(certificates, key=lambda each: each.not_after)
-    latest = {(each.listener, each.store, each.subject): each for each in ordered}
-    return sorted(latest.values(), key=lambda each: each.not_after)
+    ordered = sorted(certificates, key=lambda certificate: certificate.not_after)
+    latest = {
+        (certificate.listener, certificate.store, certificate.subject): certificate for certificate in ordered
+    }
+    return sorted(latest.values(), key=lambda certificate: certificate.not_after)
 
 
 class ExpiryWarnings:
@@ -42,20 +44,28 @@ class ExpiryWarnings:
     def check(self, now: datetime) -> None:
         """Log the warnings that are due."""
         self._warned = {key: at for key, at in self._warned.items() if now - at < REPEAT_AFTER}
-        due = [each for each in by_expiry(self._certificates()) if each.not_after - now < WARNING_PERIOD]
-        distinct = {each.der: each for each in due}
-        for each in sorted(distinct.values(), key=lambda each: each.store != "keystore")[:MAX_WARNINGS]:
-            expired = each.not_after < now
-            if (each.der, expired) in self._warned:
+        due = [
+            certificate
+            for certificate in by_expiry(self._certificates())
+            if certificate.not_after - now < WARNING_PERIOD
+        ]
+        distinct = {certificate.der: certificate for certificate in due}
+        for certificate in sorted(distinct.values(), key=lambda certificate: certificate.store != "keystore")[
+            :MAX_WARNINGS
+        ]:
+            expired = certificate.not_after < now
+            if (certificate.der, expired) in self._warned:
                 continue
-            self._warned[each.der, expired] = now
+            self._warned[certificate.der, expired] = now
             values: dict[str, Any] = {
-                "store": each.store,
-                "subject": each.subject,
-                "expires": each.not_after.isoformat(),
+                "store": certificate.store,
+                "subject": certificate.subject,
+                "expires": certificate.not_after.isoformat(),
             }
             if expired:
-                _EVENTS.error("certificate.expired", listener=each.listener, **values)
+                _EVENTS.error("certificate.expired", listener=certificate.listener, **values)
             else:
-                days = (each.not_after - now).days
-                _EVENTS.warning("certificate.expiring", listener=each.listener, **values, days_left=days)
+                days = (certificate.not_after - now).days
+                _EVENTS.warning(
+                    "certificate.expiring", listener=certificate.listener, **values, days_left=days
+                )

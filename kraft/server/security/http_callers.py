@@ -63,7 +63,7 @@ class HttpCallers(HttpLogins):
         if self._authenticator.config.listeners or self._certificate_listeners():
             return True
         brokers = self._image().brokers.values()
-        return any(name.startswith("SASL") for each in brokers for _, name in each.secured_listeners)
+        return any(name.startswith("SASL") for broker in brokers for _, name in broker.secured_listeners)
 
     def needs_login(self, service: Service) -> bool:
         """Whether the service refuses anonymous callers."""
@@ -71,8 +71,12 @@ class HttpCallers(HttpLogins):
 
     def lacks_tls(self) -> bool:
         """Whether this port is plain, although a broker has TLS for its clients."""
-        protocols = (name for each in self._image().brokers.values() for _, name in each.secured_listeners)
-        return self._listener not in self._tls.of_file and any(each.endswith("SSL") for each in protocols)
+        protocols = (
+            name for broker in self._image().brokers.values() for _, name in broker.secured_listeners
+        )
+        return self._listener not in self._tls.of_file and any(
+            protocol.endswith("SSL") for protocol in protocols
+        )
 
     async def admit(self, request: web.Request, service: Service) -> HttpCaller:
         """Check origin and login, before the body is read. Raises HttpRefusalError: 401, 403, 429, 503."""
@@ -129,27 +133,35 @@ class HttpCallers(HttpLogins):
         return self._control.would_allow(caller.identity.principal, caller.audited.address[0], action)
 
     def _certificate_listeners(self) -> list[str]:
-        return [each for each in self._tls.asking_for_certificates() if each != self._node_listener]
+        return [
+            listener for listener in self._tls.asking_for_certificates() if listener != self._node_listener
+        ]
 
     def _accepting_certificate(self, request: web.Request) -> list[str]:
         """The client listeners that would accept the certificate that this port has verified."""
         if not request.get_extra_info("peercert"):
             return []
-        return [each for each in self._certificate_listeners() if self._tls.trust_alike(each, self._listener)]
+        return [
+            listener
+            for listener in self._certificate_listeners()
+            if self._tls.trust_alike(listener, self._listener)
+        ]
 
     def _closed_listeners(self, request: web.Request) -> list[str]:
         accepting = self._accepting_certificate(request)
         requiring = filter(self._tls.requires_certificate, self._authenticator.config.listeners)
-        return [each for each in requiring if each not in accepting]
+        return [listener for listener in requiring if listener not in accepting]
 
     def _certificate_user(self, request: web.Request) -> str | None:
         connection = request.get_extra_info("ssl_object")
         served = map(self._tls.serving, self._accepting_certificate(request))
-        return next(filter(None, (certificate_user(connection, each) for each in served)), None)
+        return next(filter(None, (certificate_user(connection, listener) for listener in served)), None)
 
     def _open_listeners(self, closed: list[str]) -> list[ListenerSasl]:
         """The client listeners that lend their logins. The users of node.listener get no data."""
-        return [each for name, each in self._authenticator.config.listeners.items() if name not in closed]
+        return [
+            listener for name, listener in self._authenticator.config.listeners.items() if name not in closed
+        ]
 
     async def _check_password(
         self, user: str, secret: str, closed: list[str]

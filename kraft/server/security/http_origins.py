@@ -15,7 +15,7 @@ class AllowedOrigins:
     """`*` counts only without logins: a browser adds its stored login to the requests of any page."""
 
     def __init__(self, origins: Iterable[str], has_logins: Callable[[], bool]) -> None:
-        self._origins = {each.lower().removesuffix("/") for each in origins}
+        self._origins = {origin.lower().removesuffix("/") for origin in origins}
         self._has_logins = has_logins
 
     def allows(self, request: web.BaseRequest) -> bool:

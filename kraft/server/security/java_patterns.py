@@ -43,7 +43,7 @@ class Substitution(NamedTuple):
         position = 0
         while position <= len(text) and (found := self.pattern.search(text, position)):
             parts.append(text[copied : found.start()])
-            parts += [each if isinstance(each, str) else found[each] or "" for each in self.replacement]
+            parts += [part if isinstance(part, str) else found[part] or "" for part in self.replacement]
             copied = found.end()
             position = copied + (not found[0])
             if not replaces_all:

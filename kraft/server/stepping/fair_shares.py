@@ -117,7 +117,9 @@ class ClassQueue[AccountT: Account]:
 
     def pop(self, now: float) -> AccountT:
         """Remove the lane whose turn it is."""
-        ahead = next((each for each, held in self._queues.items() if held and self._credit[each] > 0), None)
+        ahead = next(
+            (queue for queue, held in self._queues.items() if held and self._credit[queue] > 0), None
+        )
         if ahead is not None:
             ticket = next(iter(self._queues[ahead]))
         elif self._may_serve_overdue and self.longest_wait(now) > OVERDUE:

@@ -38,13 +38,13 @@ class Marks:
         """Mark the objects that the collector tracks, and return those that had no mark."""
         pages = self._pages
         new = []
-        for each in filter(gc.is_tracked, objects):
-            address = id(each)
+        for tracked in filter(gc.is_tracked, objects):
+            address = id(tracked)
             page = pages[address >> _PAGE_BITS]
             slot = (address & _IN_PAGE) >> _SLOT_BITS
             if not page[slot]:
                 page[slot] = 1
-                new.append(each)
+                new.append(tracked)
         return new
 
 
@@ -86,7 +86,7 @@ def free_unmarked(objects: list[object], marks: Marks) -> Iterator[None]:
     """Empty `objects`, and free the garbage among those without a mark."""
     suspects: dict[int, object] = {}
     while objects:
-        suspects.update((id(each), each) for each in marks.add(_take_some(objects)))
+        suspects.update((id(tracked), tracked) for tracked in marks.add(_take_some(objects)))
         yield
     components = yield from _components(suspects)
     while components:

@@ -63,7 +63,7 @@ class Examination(msgspec.Struct, frozen=True):
 
 def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examination:
     """Raises TakeoverError, OSError, StorageError. A dry run reads all metadata within the node's reach."""
-    paths = [Path(each) for each in directories_of(config)]
+    paths = [Path(directory) for directory in directories_of(config)]
     without = _left_out(config)
     is_live = is_dry_run and does_kafka_run(paths)
     if not is_live:
@@ -75,13 +75,15 @@ def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examinat
         check_permissions(directory)
     _check_owners(config, directories)
     _check_places(config, directories)
-    cluster_id = next((it.identity.cluster_id for it in directories if it.identity), None)
+    cluster_id = next(
+        (directory.identity.cluster_id for directory in directories if directory.identity), None
+    )
     copy = None
     if config.node_id not in without:
         copy = _read_metadata(config, directories, zookeeper, cluster_id, without, is_dry_run=is_dry_run)
     is_live = is_live or bool(copy and copy.metadata.running_brokers)
     cluster_id = cluster_id or (copy.metadata.cluster_id if copy else config.cluster.cluster_id)
-    if cluster_id is None or not (zookeeper or any(each.identity for each in directories)):
+    if cluster_id is None or not (zookeeper or any(directory.identity for directory in directories)):
         raise TakeoverError(
             f"{paths[0]}: holds no data of Apache Kafka. Correct log.dirs. "
             f"{_DETACHED_VOLUME if config.network.is_in_container else ''}To start this node empty, leave "
@@ -92,13 +94,13 @@ def examine(config: NodeConfig, zookeeper: str, *, is_dry_run: bool) -> Examinat
             f"{paths[0]}: belongs to cluster {cluster_id}, not to {config.cluster.cluster_id}. "
             "Correct or remove cluster.id."
         )
-    with exclusively([] if is_live else [each.path for each in directories if each.logs]):
+    with exclusively([] if is_live else [directory.path for directory in directories if directory.logs]):
         disks = measure_disks(config, directories, tries_links=not is_live)
     network = config.network
     offer = Offer(
         config.node_id,
         hashlib.sha256("".join(sorted(fingerprints.values())).encode()).hexdigest(),
-        tuple(OfferedLog.of(log) for each in directories for log in each.logs),
+        tuple(OfferedLog.of(log) for directory in directories for log in directory.logs),
         copy,
         PeerEndpoint(*network.advertised_node_listener),
         tuple(Endpoint(name, *address) for name, address in network.advertised_listeners),
@@ -131,7 +133,9 @@ def _left_out(config: NodeConfig) -> frozenset[int]:
 
 
 def _check_owners(config: NodeConfig, directories: Sequence[KafkaDirectory]) -> None:
-    used = [(each.path, each.identity) for each in directories if each.identity is not None]
+    used = [
+        (directory.path, directory.identity) for directory in directories if directory.identity is not None
+    ]
     for path, identity in used:
         if identity.cluster_id != used[0][1].cluster_id:
             raise TakeoverError(
@@ -147,7 +151,7 @@ def _check_owners(config: NodeConfig, directories: Sequence[KafkaDirectory]) -> 
 
 def _check_places(config: NodeConfig, directories: Sequence[KafkaDirectory]) -> None:
     """Refuse logs that the node would not serve, and two logs of one partition."""
-    served = {Path(each) for each in config.log_dirs if config.is_broker}
+    served = {Path(directory) for directory in config.log_dirs if config.is_broker}
     seen: dict[str, Path] = {}
     for directory in directories:
         if directory.logs and directory.path not in served:
@@ -172,17 +176,21 @@ def _read_metadata(
     is_dry_run: bool,
 ) -> MetadataCopy | None:
     """Each voter reads its metadata log. ZooKeeper is for the planner, and for a node without data."""
-    used = [each for each in directories if each.identity is not None]
-    home = next((each.path for each in used if files.is_folder(each.path / LOG_DIRECTORY)), None)
+    used = [directory for directory in directories if directory.identity is not None]
+    home = next(
+        (directory.path for directory in used if files.is_folder(directory.path / LOG_DIRECTORY)), None
+    )
     has_migrated = home is not None and not zookeeper
-    if has_migrated or any(each.identity and not each.identity.is_from_zookeeper for each in used):
+    if has_migrated or any(
+        directory.identity and not directory.identity.is_from_zookeeper for directory in used
+    ):
         if not (config.is_controller or is_dry_run):
             return None
         if home is None or cluster_id is None:
             raise TakeoverError(
                 f"{used[0].path}: has no metadata log of Kafka. Set metadata.log.dir as Kafka had it."
             )
-        is_clean = any(files.exists(each.path / CLEAN_SHUTDOWN) for each in used)
+        is_clean = any(files.exists(directory.path / CLEAN_SHUTDOWN) for directory in used)
         return read_metadata_log(home / LOG_DIRECTORY, cluster_id, may_be_torn=not is_clean)
     is_planner = config.node_id == min(voters_of(config).keys() - without, default=None)
     if not (is_planner or is_dry_run or cluster_id is None) or not (used or zookeeper):
@@ -234,8 +242,10 @@ def follow(found: Examination, plan: Plan) -> Takeover:
             "`kraft-node takeover discard` on each. To join them instead, start with empty directories."
         )
     directories = [
-        replace(each, logs=tuple(log for log in each.logs if _is_assigned(log, image, config.node_id)))
-        for each in found.directories
+        replace(
+            directory, logs=tuple(log for log in directory.logs if _is_assigned(log, image, config.node_id))
+        )
+        for directory in found.directories
     ]
     for directory in directories:
         for log in directory.logs:

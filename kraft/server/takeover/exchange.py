@@ -97,15 +97,15 @@ class Exchange:
             return self._offers
         served, dialled = _security_of(config)
         identity = config.node_id, self._cluster_id, config.cluster.secret.reveal()
-        others = [each for each in self._voters.items() if each[0] != config.node_id]
+        others = [voter for voter in self._voters.items() if voter[0] != config.node_id]
         if not self._voters:
-            others = [(ANY_NODE, each) for each in config.cluster.bootstrap_servers]
+            others = [(ANY_NODE, address) for address in config.cluster.bootstrap_servers]
         async with contextlib.AsyncExitStack() as stack:
             if is_planner:
                 server = NodeServer(*identity, security=served)
                 stack.push_async_callback(server.close)
                 await self._listen(server)
-            peers = [Peer(*identity, *each).configure(PeerOptions(security=dialled)) for each in others]
+            peers = [Peer(*identity, *other).configure(PeerOptions(security=dialled)) for other in others]
             for peer in peers:
                 peer.start()
                 stack.push_async_callback(peer.close)

@@ -44,7 +44,7 @@ def first_expiry(takeover: Takeover, now_ms: int, ahead_ms: int = 0) -> Expiry:
     deleted: Counter[str] = Counter()
     by_default = set()
     compacted = set()
-    for log in (each for directory in takeover.directories for each in directory.logs):
+    for log in (log for directory in takeover.directories for log in directory.logs):
         config = settings.log_config(image, log.topic)
         layers = settings.layers(image, log.topic)
         if config.compacts and not log.topic.startswith("__"):
@@ -78,11 +78,11 @@ def _refuse_deletion(log: KafkaLog, count: int, default: str) -> None:
 def expiring(log: KafkaLog, config: LogConfig, now_ms: int, *, by_age: bool = True) -> int:
     """The number of offsets that retention would delete at `now_ms`. Raises OSError, StorageError."""
     policy = RetentionPolicy.of_log(config, now_ms, finished_end=0, by_age=by_age)
-    segments = [each for each in log.segments if each.last and each.end > log.start]
+    segments = [segment for segment in log.segments if segment.last and segment.end > log.start]
     end = log.start
-    for rule in policy.rules(sum(each.whole_size for each in segments)):
-        candidates = (_Expirable(each) for each in segments if each.end <= rule.end_offset)
-        end = max([end, *(each.segment.end for each in takewhile(rule.expires, candidates))])
+    for rule in policy.rules(sum(segment.whole_size for segment in segments)):
+        candidates = (_Expirable(segment) for segment in segments if segment.end <= rule.end_offset)
+        end = max([end, *(candidate.segment.end for candidate in takewhile(rule.expires, candidates))])
     return end - log.start
 
 

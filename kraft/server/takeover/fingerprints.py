@@ -88,7 +88,7 @@ def describe_files(directory: KafkaDirectory, fingerprint: str, metadata_id: UUI
     """Raises OSError."""
     ends = []
     for log in directory.logs:
-        segment = next((each for each in reversed(log.segments) if each.last), None)
+        segment = next((candidate for candidate in reversed(log.segments) if candidate.last), None)
         if segment is not None and segment.last is not None:
             ends.append(SharedEnd(log.folder.name, segment.path.name, segment.whole_size, segment.last))
     size = size_of_segments(directory.path)

@@ -75,27 +75,31 @@ class KafkaLog(msgspec.Struct, frozen=True):
 
     @property
     def size(self) -> int:
-        return sum(each.whole_size for each in self.segments)
+        return sum(segment.whole_size for segment in self.segments)
 
     @property
     def first_ms(self) -> int:
         """The timestamp of the first batch; -1 without one."""
-        return next((each.first_ms for each in self.segments if each.last), -1)
+        return next((segment.first_ms for segment in self.segments if segment.last), -1)
 
     @property
     def last_ms(self) -> int:
         """The timestamp of the last batch; -1 without one."""
-        return next((each.last.largest_timestamp for each in reversed(self.segments) if each.last), -1)
+        return next(
+            (segment.last.largest_timestamp for segment in reversed(self.segments) if segment.last), -1
+        )
 
     @property
     def is_compacted(self) -> bool:
         """Whether anything shows that the log was ever compacted."""
-        return self.cleaned_to > 0 or any(each.is_sparse for each in self.segments)
+        return self.cleaned_to > 0 or any(segment.is_sparse for segment in self.segments)
 
     @property
     def last_epoch(self) -> int:
         """The leader epoch of the last batch; -1 without one."""
-        return next((each.last.partition_leader_epoch for each in reversed(self.segments) if each.last), -1)
+        return next(
+            (segment.last.partition_leader_epoch for segment in reversed(self.segments) if segment.last), -1
+        )
 
     @property
     def gaps(self) -> Iterator[range]:
@@ -127,7 +131,7 @@ def examine_log(folder: Path) -> KafkaLog | None:
 
 def examine_live_log(folder: Path) -> KafkaLog | None:
     """As `examine_log`, while Kafka deletes files and appends. A clean stop will leave whole segments."""
-    log = despite_deletions(lambda it: _outline(it) if files.exists(it) else None, folder)
+    log = despite_deletions(lambda path: _outline(path) if files.exists(path) else None, folder)
     if log is None:
         return None
     last = replace(log.segments[-1], size=log.segments[-1].whole_size)
@@ -143,8 +147,8 @@ def despite_deletions[T](read: Callable[[Path], T], folder: Path) -> T:
 
 
 def _outline(folder: Path) -> KafkaLog | None:
-    small_size = sum(_size_on_disk(each.stat()) for each in folder.iterdir() if LOG not in each.name)
-    segments = tuple(examine_segment(*each) for each in segment_files(folder).items())
+    small_size = sum(_size_on_disk(file.stat()) for file in folder.iterdir() if LOG not in file.name)
+    segments = tuple(examine_segment(*segment_file) for segment_file in segment_files(folder).items())
     if not segments:
         return None
     storage = LocalStorage()
@@ -184,8 +188,8 @@ def examine_segment(base: int, path: Path) -> KafkaSegment:
     begins_late = first is not None and first.base_offset > base
     is_sparse = (
         begins_late
-        or any(each.record_count <= each.last_offset_delta for each in tail.headers)
-        or any(each.next_offset < following.base_offset for each, following in pairwise(tail.headers))
+        or any(header.record_count <= header.last_offset_delta for header in tail.headers)
+        or any(header.next_offset < following.base_offset for header, following in pairwise(tail.headers))
     )
     end = base if last is None else last.next_offset
     modified_ms = path.stat().st_mtime_ns // 10**6

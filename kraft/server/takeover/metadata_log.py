@@ -39,7 +39,7 @@ class MetadataCopy(msgspec.Struct, frozen=True):
 def read_metadata_log(folder: Path, cluster_id: str, *, may_be_torn: bool) -> MetadataCopy:
     """Raises TakeoverError, OSError, StorageError. A log that `may_be_torn` can end in half a batch."""
     reader = _Reader(folder)
-    snapshot = max((each for each in folder.iterdir() if _SNAPSHOT.fullmatch(each.name)), default=None)
+    snapshot = max((file for file in folder.iterdir() if _SNAPSHOT.fullmatch(file.name)), default=None)
     if snapshot is not None:
         reader.read_snapshot(snapshot)
     segments = segment_files(folder)
@@ -115,7 +115,7 @@ def _static_voters(folder: Path) -> tuple[int, ...]:
     """The voters in `quorum-state`. A dynamic quorum has them in its log instead (KIP-853)."""
     with suppress(FileNotFoundError, ValueError, LookupError, TypeError):
         state = json.loads((folder / "quorum-state").read_bytes())
-        return tuple(int(each["voterId"]) for each in state["currentVoters"])
+        return tuple(int(voter["voterId"]) for voter in state["currentVoters"])
     return ()
 
 

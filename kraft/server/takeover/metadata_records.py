@@ -111,7 +111,10 @@ class MetadataReplay:
         """The metadata without an unfinished transaction, which Kafka's next controller would abort."""
         return KafkaMetadata(
             cluster_id,
-            tuple(KafkaTopic(name, each, self._partitions[each]) for each, name in self._names.items()),
+            tuple(
+                KafkaTopic(name, topic_id, self._partitions[topic_id])
+                for topic_id, name in self._names.items()
+            ),
             tuple(
                 ConfigRecord(*resource, *setting)
                 for resource, settings in self._configs.items()

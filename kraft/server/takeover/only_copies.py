@@ -45,9 +45,9 @@ def only_copies(directories: Iterable[Path], records: Iterable[KafkaFiles], *, o
     """
     paths = list(directories)
     kafkas = _logs_in(paths)
-    own = _logs_in(each / OWN_FOLDER for each in paths)
+    own = _logs_in(path / OWN_FOLDER for path in paths)
     removed, kept = (kafkas, own) if of_kafka else (own, kafkas)
-    shared_ends = {end.folder: end.last.next_offset for each in records for end in each.ends}
+    shared_ends = {end.folder: end.last.next_offset for record in records for end in record.ends}
     found: Counter[tuple[str, Reason]] = Counter()
     for name, log in removed.items():
         start = log.offsets.start

@@ -22,10 +22,14 @@ def first_state(
 ) -> PartitionRecord:
     """The record of a partition. The replicas `absent` take no part, and may still have their logs."""
     complete = _complete(partition)
-    ranked = sorted((it for it in complete if it in copies), key=lambda it: _end_of(copies[it]), reverse=True)
+    ranked = sorted(
+        (node_id for node_id in complete if node_id in copies),
+        key=lambda node_id: _end_of(copies[node_id]),
+        reverse=True,
+    )
     # A complete replica may still lack the last records that were written with acks=1.
-    best = [each for each in ranked if _end_of(copies[each]) == _end_of(copies[ranked[0]])]
-    eligible = best or [each for each in complete if each in absent] or partition.replicas
+    best = [node_id for node_id in ranked if _end_of(copies[node_id]) == _end_of(copies[ranked[0]])]
+    eligible = best or [node_id for node_id in complete if node_id in absent] or partition.replicas
     return PartitionRecord(
         number,
         topic_id,
@@ -36,8 +40,10 @@ def first_state(
         partition_epoch=0,
         removing_replicas=partition.removing,
         adding_replicas=partition.adding,
-        eligible_leader_replicas=tuple(each for each in partition.replicas if each in eligible),
-        former_isr=tuple(FormerMember(each, ()) for each in dict.fromkeys((*ranked, *eligible, *complete))),
+        eligible_leader_replicas=tuple(node_id for node_id in partition.replicas if node_id in eligible),
+        former_isr=tuple(
+            FormerMember(node_id, ()) for node_id in dict.fromkeys((*ranked, *eligible, *complete))
+        ),
     )
 
 
@@ -48,8 +54,8 @@ def _end_of(log: OfferedLog) -> tuple[int, int]:
 def _complete(partition: KafkaPartition) -> list[int]:
     """The replicas with all committed records, the leader first. Kafka's last resort is the last leader."""
     known = (*partition.isr, *partition.eligible) or partition.last_known_eligible
-    members = [each for each in dict.fromkeys(known) if each in partition.replicas]
-    return sorted(members, key=lambda each: each != partition.leader)
+    members = [node_id for node_id in dict.fromkeys(known) if node_id in partition.replicas]
+    return sorted(members, key=lambda node_id: node_id != partition.leader)
 
 
 def check_copies(name: str, partition: KafkaPartition, copies: Copies, absent: Collection[int]) -> None:
@@ -57,7 +63,7 @@ def check_copies(name: str, partition: KafkaPartition, copies: Copies, absent: C
     for node_id, log in copies.items():
         check_epoch(name, node_id, log.last_epoch, partition.leader_epoch)
     complete = _complete(partition)
-    if complete and not any(each in copies or each in absent for each in complete):
+    if complete and not any(node_id in copies or node_id in absent for node_id in complete):
         raise TakeoverError(
             f"{name}: its log is missing on node {listed(complete)}, and no other replica is complete. List "
             "all of Kafka's directories in log.dirs. If Kafka was killed while it created the topic, start "
@@ -83,8 +89,10 @@ def with_lost_segments(partition: KafkaPartition, copies: Copies) -> Iterator[in
     """
     if any(log.is_compacted for log in copies.values()):
         return
-    intact = [copies[each] for each in _complete(partition) if each in copies]
+    intact = [copies[node_id] for node_id in _complete(partition) if node_id in copies]
     for node_id, log in copies.items():
         gap = log.first_gap
-        if gap is not None and any(it.first_gap is None and it.start <= gap < it.end for it in intact):
+        if gap is not None and any(
+            copy.first_gap is None and copy.start <= gap < copy.end for copy in intact
+        ):
             yield node_id

@@ -51,17 +51,17 @@ class Plan(msgspec.Struct, frozen=True):
 
 def best_copy(offers: Mapping[int, Offer]) -> MetadataCopy | None:
     """The metadata of the most advanced voter, or those of ZooKeeper."""
-    copies = {node_id: each.copy for node_id, each in offers.items() if each.copy is not None}
+    copies = {node_id: offer.copy for node_id, offer in offers.items() if offer.copy is not None}
     of_voters = [copy for node_id, copy in copies.items() if node_id in copy.voters or not copy.voters]
-    return max(of_voters or copies.values(), key=lambda each: each.position, default=None)
+    return max(of_voters or copies.values(), key=lambda copy: copy.position, default=None)
 
 
 def needed_nodes(copy: MetadataCopy | None, voters: Collection[int]) -> set[int]:
     """The new `voters`, Kafka's voters, and the brokers with a replica."""
     if copy is None:
         return set(voters)
-    partitions = (each for topic in copy.metadata.topics for each in topic.partitions.values())
-    return {*voters, *copy.voters, *(node_id for each in partitions for node_id in each.replicas)}
+    partitions = (partition for topic in copy.metadata.topics for partition in topic.partitions.values())
+    return {*voters, *copy.voters, *(node_id for partition in partitions for node_id in partition.replicas)}
 
 
 def check_voters(copy: MetadataCopy, voters: Collection[int], without: Collection[int]) -> None:
@@ -140,7 +140,7 @@ def _topic_records(
             for node_id, log in logs.get((topic.name, number), {}).items()
             if node_id in partition.replicas and log.topic_id in (None, topic_id)
         }
-        absent = [each for each in partition.replicas if each not in offers]
+        absent = [node_id for node_id in partition.replicas if node_id not in offers]
         check_copies(f"{topic.name}-{number}", partition, copies, absent)
-        damaged.update((each, topic.name, number) for each in with_lost_segments(partition, copies))
+        damaged.update((node_id, topic.name, number) for node_id in with_lost_segments(partition, copies))
         yield first_state(topic_id, number, partition, copies, absent)

@@ -46,8 +46,10 @@ class SettingsFilter:
     def add_configs(self, configs: Iterable[ConfigRecord]) -> None:
         """Raises TakeoverError for a setting that the cluster can neither obey nor do without."""
         resources: dict[_Resource, dict[str, str]] = {}
-        for each in configs:
-            resources.setdefault((each.resource_type, each.resource_name), {})[each.name] = each.value or ""
+        for config in configs:
+            resources.setdefault((config.resource_type, config.resource_name), {})[config.name] = (
+                config.value or ""
+            )
         for resource, values in resources.items():
             is_topic = resource[0] is ConfigResourceType.TOPIC
             if is_topic and resource[1] not in self._view.image.topics:
@@ -55,7 +57,7 @@ class SettingsFilter:
             if is_topic:
                 _check_topic(resource[1], values)
             accepted = self._accepted(resource, self._adapted(resource, values))
-            self.records += (ConfigRecord(*resource, *each) for each in accepted.items())
+            self.records += (ConfigRecord(*resource, *config) for config in accepted.items())
 
     def add_quotas(self, quotas: Iterable[ClientQuotaRecord]) -> None:
         for quota in quotas:
@@ -78,8 +80,8 @@ class SettingsFilter:
                 self.dropped.append(f"{name}={text} of {_named(resource)}: it becomes {MIN_SEGMENT_BYTES}")
         if CORDONED_LOG_DIRS in values:
             adapted[CORDONED_LOG_DIRS] = ",".join(
-                each if each == ALL_DIRECTORIES else f"{each.rstrip('/')}/{OWN_FOLDER}"
-                for each in parse_items(values[CORDONED_LOG_DIRS])
+                directory if directory == ALL_DIRECTORIES else f"{directory.rstrip('/')}/{OWN_FOLDER}"
+                for directory in parse_items(values[CORDONED_LOG_DIRS])
             )
         return adapted
 

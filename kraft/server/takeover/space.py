@@ -37,15 +37,17 @@ class Disk(NamedTuple):
     def without(self, folders: Iterable[Path]) -> Disk:
         """The disk without the logs that the node leaves behind."""
         left = set(folders)
-        logs, copied = ([it for it in each if it.folder not in left] for each in (self.logs, self.copied))
+        logs, copied = (
+            [log for log in known if log.folder not in left] for known in (self.logs, self.copied)
+        )
         return self._replace(logs=logs, copied=copied)
 
     @property
     def daily_bytes(self) -> int:
         """Kafka's rate of writes, estimated from the times of the records that it has kept."""
-        logs = [each for each in self.logs if each.first_ms > 0]
-        end_ms = max((each.last_ms for each in logs), default=0)
-        return sum(each.size * _DAY_MS // max(end_ms - each.first_ms, _SHORTEST_SPAN_MS) for each in logs)
+        logs = [log for log in self.logs if log.first_ms > 0]
+        end_ms = max((log.last_ms for log in logs), default=0)
+        return sum(log.size * _DAY_MS // max(end_ms - log.first_ms, _SHORTEST_SPAN_MS) for log in logs)
 
 
 def measure_disks(
@@ -56,20 +58,20 @@ def measure_disks(
     With `tries_links`, the caller must have the directories exclusively.
     """
     by_device: dict[int, list[KafkaDirectory]] = {}
-    for each in directories:
-        by_device.setdefault(nearest_existing(each.path).stat().st_dev, []).append(each)
+    for directory in directories:
+        by_device.setdefault(nearest_existing(directory.path).stat().st_dev, []).append(directory)
     disks = []
     for device, sharing in by_device.items():
         copied = [
             log
-            for each in sharing
-            for log in each.logs
-            if not (_try_link(log, each.path) if tries_links else log.folder.stat().st_dev == device)
+            for directory in sharing
+            for log in directory.logs
+            if not (_try_link(log, directory.path) if tries_links else log.folder.stat().st_dev == device)
         ]
-        needed = sum(_SPARE_BYTES + sum(map(needed_space, each.logs)) for each in sharing)
-        needed += sum(each.size for each in copied)
-        paths = [each.path for each in sharing]
-        logs = [log for each in sharing for log in each.logs]
+        needed = sum(_SPARE_BYTES + sum(map(needed_space, directory.logs)) for directory in sharing)
+        needed += sum(log.size for log in copied)
+        paths = [directory.path for directory in sharing]
+        logs = [log for directory in sharing for log in directory.logs]
         disks.append(Disk(paths, logs, copied, needed, _room(config, paths[0], needed, copied)))
     return disks
 

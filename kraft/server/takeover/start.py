@@ -55,9 +55,9 @@ def take_over(config: NodeConfig, zookeeper: str) -> None:
             raise TakeoverError(str(error)) from None
         takeover = follow(found, outcome if isinstance(outcome, Plan) else _plan(found, outcome))
         expiry = first_expiry(takeover, SystemClock().wall_ms())
-        paths = [each.path for each in found.directories]
+        paths = [directory.path for directory in found.directories]
         with exclusively(paths):
-            if any(is_taken_over(str(each)) for each in paths):
+            if any(is_taken_over(str(path)) for path in paths):
                 raise TakeoverError(f"{paths[0]}: another process has just taken it over. Stop that node.")
             for path in paths:
                 lock_out_kafka(path, create=True)
@@ -72,14 +72,14 @@ def take_over(config: NodeConfig, zookeeper: str) -> None:
     events.info(
         "takeover.done",
         topics=len(takeover.image.topics),
-        logs=sum(len(each.logs) for each in takeover.directories),
+        logs=sum(len(directory.logs) for directory in takeover.directories),
         advice="Kafka's files stay until you run `kraft-node takeover release`.",
     )
 
 
 def resume(directories: Sequence[str]) -> None:
     """Check directories of which at least one was taken over, and lock Kafka out of them."""
-    paths = [Path(each) for each in directories if os.path.isdir(each)]
+    paths = [Path(directory) for directory in directories if os.path.isdir(directory)]
     with explaining_failures():
         finish_renames(paths)
         for path in paths:
@@ -97,7 +97,7 @@ def dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
     except TlsError as error:
         raise TakeoverError(str(error)) from None
     with explaining_failures():
-        is_live = does_kafka_run([Path(each) for each in directories_of(config)])
+        is_live = does_kafka_run([Path(directory) for directory in directories_of(config)])
     former = None
     for _ in range(_LIVE_ATTEMPTS - 1 if is_live else 0):
         try:
@@ -120,7 +120,7 @@ def _dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
     check_voters(copy, voters or copy.voters, found.without)
     takeover = follow(found, _plan(found, {config.node_id: found.offer}))
     awaited = needed_nodes(copy, voters) - {config.node_id, *found.without}
-    logs = (log for each in takeover.directories for log in each.logs)
+    logs = (log for directory in takeover.directories for log in directory.logs)
     return DryRun(
         takeover,
         _left_behind(found, takeover),
@@ -139,5 +139,7 @@ def _plan(found: Examination, offers: Mapping[int, Offer]) -> Plan:
 
 
 def _left_behind(found: Examination, takeover: Takeover) -> list[Path]:
-    taken = {log.folder for each in takeover.directories for log in each.logs}
-    return [log.folder for each in found.directories for log in each.logs if log.folder not in taken]
+    taken = {log.folder for directory in takeover.directories for log in directory.logs}
+    return [
+        log.folder for directory in found.directories for log in directory.logs if log.folder not in taken
+    ]

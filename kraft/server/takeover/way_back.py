@@ -110,8 +110,10 @@ def release(directory: Path, record: KafkaFiles) -> None:
 def _bar_kafka(directory: Path) -> None:
     """Create RELEASED_FOLDER. A new folder would need space, so one of Kafka's logs gets that name."""
     if not files.exists(bar := directory / RELEASED_FOLDER):
-        logs = (each for each in kafka_folders(directory) if is_log(each))
-        if log := next((each for each in logs if not (each.is_symlink() or os.path.ismount(each))), None):
+        logs = (folder for folder in kafka_folders(directory) if is_log(folder))
+        if log := next(
+            (folder for folder in logs if not (folder.is_symlink() or os.path.ismount(folder))), None
+        ):
             log.rename(bar)
         else:
             bar.mkdir()
@@ -133,8 +135,8 @@ def is_log(folder: Path) -> bool:
     """Whether a folder with the name of a partition has nothing but the files of a log. Raises OSError."""
     entries = list(folder.iterdir())
     of_log = ("0", "partition.metadata", "leader-epoch-checkpoint", "quorum-state")
-    return all(each.is_file() for each in entries) and (
-        not entries or any(each.name.startswith(of_log) for each in entries)
+    return all(entry.is_file() for entry in entries) and (
+        not entries or any(entry.name.startswith(of_log) for entry in entries)
     )
 
 

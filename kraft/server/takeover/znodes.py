@@ -213,10 +213,10 @@ def _users(tree: _Tree) -> Iterator[UserScramCredentialRecord]:
             if not _is_credential(key):
                 continue
             with tree.interpreting(path):
-                fields = dict(each.split("=", 1) for each in text.split(","))
+                fields = dict(field.split("=", 1) for field in text.split(","))
                 salt, stored_key, server_key = (
-                    base64.b64decode(fields[each], validate=True)
-                    for each in ("salt", "stored_key", "server_key")
+                    base64.b64decode(fields[field], validate=True)
+                    for field in ("salt", "stored_key", "server_key")
                 )
                 mechanism = ScramMechanism.of(key)
                 iterations = int(fields["iterations"])
@@ -265,7 +265,7 @@ def _acls(tree: _Tree) -> Iterator[Acl]:
 
 def _code[Code: IntEnum](codes: type[Code], word: str) -> Code:
     """The code for a word such as `DescribeConfigs`. Raises KeyError."""
-    return {each.name.replace("_", ""): each for each in codes}[word.upper()]
+    return {code.name.replace("_", ""): code for code in codes}[word.upper()]
 
 
 def _next_producer_id(tree: _Tree) -> int:

@@ -38,9 +38,9 @@ MAX_ASKED: Final = 16
 def last_write_ms(log_dirs: Iterable[str]) -> int | None:
     """The date at which a broker last stored its high watermarks, as it does when it stops."""
     dates = []
-    for each in log_dirs:
+    for log_dir in log_dirs:
         with contextlib.suppress(OSError):
-            dates.append(Path(each, HIGH_WATERMARKS).stat().st_mtime_ns // 1_000_000)
+            dates.append(Path(log_dir, HIGH_WATERMARKS).stat().st_mtime_ns // 1_000_000)
     return max(dates, default=None)
 
 
@@ -52,7 +52,7 @@ def contradicting_lead(
     `leads` has this clock's lead over each other node that answers. This node counts too.
     """
     for sign in (1, -1):
-        far = [each for each in leads if sign * each > tolerance_ms]
+        far = [lead for lead in leads if sign * lead > tolerance_ms]
         if 2 * len(far) >= len(leads) + 1 + by_majority:
             return min(far, key=abs)
     return None
@@ -176,12 +176,14 @@ class ClockCheck:
         connector = aiohttp.TCPConnector(resolver=SharedLookupResolver(), force_close=True)
         timeout = aiohttp.ClientTimeout(ANSWER_TIMEOUT)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
-            dates = await asyncio.gather(*(_date_ms(http, each) for each in others))
+            dates = await asyncio.gather(*(_date_ms(http, address) for address in others))
         steady_ms = round(self._clock.monotonic() * 1000)
         answers |= {
-            each: date - steady_ms for each, date in zip(others, dates, strict=True) if date is not None
+            address: date - steady_ms for address, date in zip(others, dates, strict=True) if date is not None
         }
-        return [self._clock.wall_ms() - steady_ms - answers[each] for each in others if each in answers]
+        return [
+            self._clock.wall_ms() - steady_ms - answers[address] for address in others if address in answers
+        ]
 
 
 async def _date_ms(http: aiohttp.ClientSession, address: Address) -> int | None:

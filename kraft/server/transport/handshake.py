@@ -204,7 +204,11 @@ class ServerHandshake:
         deadline, transcript = self._challenges.pop(server_nonce, (now, None))
         if transcript is None or now > deadline:
             raise AuthenticationError("a proof for a challenge that does not exist, was used or has expired")
-        proven = (each for each in self._secrets if hmac.compare_digest(transcript.client_proof(each), proof))
+        proven = (
+            candidate
+            for candidate in self._secrets
+            if hmac.compare_digest(transcript.client_proof(candidate), proof)
+        )
         if (secret := next(proven, None)) is None:
             raise AuthenticationError(
                 f"{transcript.client} does not hold this cluster's secret. {SAME_SECRET}"

@@ -37,7 +37,7 @@ class CopiedFiles(NamedTuple):
 def mount_point(service: Service, path: str) -> str | None:
     """The innermost mount that covers a container's path."""
     inside = container_path(path)
-    points = (each for each in service.mounts if f"{inside}/".startswith(each.rstrip("/") + "/"))
+    points = (mount for mount in service.mounts if f"{inside}/".startswith(mount.rstrip("/") + "/"))
     return max(points, key=len, default=None)
 
 
@@ -89,11 +89,11 @@ class ContainerFiles:
         """The paths that led to no file, with the setting that names each."""
         self._service = service
         self._written: dict[str, bytes | None] = {}
-        for each in written:
-            if isinstance(each, WrittenFile):
-                self._write(container_path(each.path), each.text, is_appended=each.is_appended)
+        for file in written:
+            if isinstance(file, WrittenFile):
+                self._write(container_path(file.path), file.text, is_appended=file.is_appended)
             else:
-                self._write_copies(each)
+                self._write_copies(file)
         shutil.rmtree(self.root, ignore_errors=True)
         self.root.mkdir(0o700, parents=True)
         (self.root / "etc/kafka/secrets").mkdir(parents=True)
@@ -107,7 +107,7 @@ class ContainerFiles:
         origin = container_path(copied.origin)
         target = copied.target
         paths = islice(self._paths_in(posixpath.dirname(origin)), _MOST_FILES)
-        found = [each for each in paths if fnmatchcase(each, origin)]
+        found = [path for path in paths if fnmatchcase(path, origin)]
         if not found and (copied.is_certain or mount_point(self._service, origin) in self._service.origins):
             found = [origin]
         is_folder = target.endswith("/") or "." not in posixpath.basename(target)
@@ -159,10 +159,10 @@ class ContainerFiles:
 
     def _paths_in(self, folder: str) -> Iterator[str]:
         yield from (
-            each for each in (*self._service.mounts, *self._written) if posixpath.dirname(each) == folder
+            path for path in (*self._service.mounts, *self._written) if posixpath.dirname(path) == folder
         )
         if isinstance(mount := mount_of(self._service, folder), Path) and mount.is_dir():
-            yield from (posixpath.join(folder, each.name) for each in mount.iterdir())
+            yield from (posixpath.join(folder, file.name) for file in mount.iterdir())
 
     def inside(self, text: str) -> str:
         """The text, with the paths of copies as the container knows them."""

@@ -39,7 +39,7 @@ def read_dockerfile(text: str, context: Path, given: Mapping[str, str]) -> Built
     arguments: dict[str, str] = {}
     for instruction, rest in re.findall(r"(?m)^\s*(\w+)[ \t]+(.*)", re.sub(r"(?m)^\s*#.*\n|\\\n", "", text)):
         words = _words(rest, arguments | image.environment)
-        match instruction.upper(), [each for each in words if not each.startswith("--")]:
+        match instruction.upper(), [word for word in words if not word.startswith("--")]:
             case ("RUN" | "COPY" | "ADD") as name, _ if "<<" in rest:
                 image.unread.append(f"a here-document of {name} in its Dockerfile")
             case "RUN", _:
@@ -52,7 +52,7 @@ def read_dockerfile(text: str, context: Path, given: Mapping[str, str]) -> Built
                 arguments |= dict(_assigned(assignments)) | dict(given)
             case "FROM", [base, *alias]:
                 image = copy.deepcopy(stages.get(base.lower(), BuiltImage(base)))
-                stages |= {each.lower(): image for each in alias[1:]}
+                stages |= {alias_name.lower(): image for alias_name in alias[1:]}
             case "WORKDIR", [path]:
                 image.directory = posixpath.join(image.directory or "/", path)
             case "ENV", [name, *value] if "=" not in name:
@@ -62,7 +62,7 @@ def read_dockerfile(text: str, context: Path, given: Mapping[str, str]) -> Built
             case "ENV", [*assignments]:
                 image.environment.update(_assigned(assignments))
             case "COPY" | "ADD", [*origins, target]:
-                is_staged = any(each.startswith("--from") for each in words)
+                is_staged = any(word.startswith("--from") for word in words)
                 image.copies.update(
                     _copies(
                         None if is_staged else context,
@@ -79,7 +79,7 @@ def _command(text: str) -> list[str]:
     """The words of a JSON list, or else a call of the shell."""
     with suppress(ValueError, RecursionError):
         if isinstance(words := json.loads(text), list):
-            return [str(each) for each in words]
+            return [str(word) for word in words]
     return ["sh", "-c", text]
 
 
@@ -92,11 +92,13 @@ def _words(text: str, variables: Mapping[str, str]) -> list[str]:
 
 
 def _assigned(words: list[str]) -> Iterator[tuple[str, str]]:
-    return ((name, text) for name, equals, text in (each.partition("=") for each in words) if equals)
+    return ((name, text) for name, equals, text in (word.partition("=") for word in words) if equals)
 
 
 def _copies(context: Path | None, origins: list[str], target: str) -> Iterator[tuple[str, Path | None]]:
-    for origin in (posixpath.normpath(f"/{each.lstrip('/')}").lstrip("/") for each in origins):  # no way out
+    for origin in (
+        posixpath.normpath(f"/{origin.lstrip('/')}").lstrip("/") for origin in origins
+    ):  # no way out
         if context is None:
             yield posixpath.join(target, posixpath.basename(origin)) if target.endswith("/") else target, None
             continue

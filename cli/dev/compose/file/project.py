@@ -32,9 +32,11 @@ def read_project(paths: Sequence[Path], env_files: Sequence[Path], environment: 
     files = [file for path in paths for file in _files_of(path)]
     reader = _Reader()
     variables = reader.add_project(files, files[0].parent, env_files, environment)
-    services = [Service(name, tuple(each)) for name, each in reader.definitions.items()]
+    services = [Service(name, tuple(definitions)) for name, definitions in reader.definitions.items()]
     return Project(
-        services, variables, [f"{each.reason}, and the last counts" for each in reader.repetitions]
+        services,
+        variables,
+        [f"{repetition.reason}, and the last counts" for repetition in reader.repetitions],
     )
 
 
@@ -43,8 +45,8 @@ def _files_of(path: Path) -> list[Path]:
         return [path]
     for name in _DEFAULT_NAMES:
         if (path / name).exists():
-            overrides = (path / each.replace(".", ".override.") for each in _DEFAULT_NAMES)
-            return [path / name, *[each for each in overrides if each.exists()][:1]]
+            overrides = (path / default_name.replace(".", ".override.") for default_name in _DEFAULT_NAMES)
+            return [path / name, *[override for override in overrides if override.exists()][:1]]
     raise invalid(f"{path} has no {_DEFAULT_NAMES[0]} or {_DEFAULT_NAMES[2]}", "Name the file.")
 
 
@@ -90,14 +92,14 @@ class _Reader:
         if self._files_read > _MOST_FILES:
             raise invalid(f"{file}: more than {_MOST_FILES} files are read", "Check include and extends.")
         documents = read_documents(text_of_file(file), str(file), _TAGS, self.repetitions.append)
-        return [each.entries("the file") for each in documents]
+        return [document.entries("the file") for document in documents]
 
     def _include(self, entry: Node, source: Source, depth: int) -> None:
         if depth == _LONGEST_CHAIN:
             raise entry.place.mistake("the files include each other", "Remove one include.")
         fields = entry.value if isinstance(entry.value, dict) else {"path": entry}
         files, env_files, directories = (
-            [source.path(source.text(each, key)) for each in fields[key].items()] if key in fields else []
+            [source.path(source.text(item, key)) for item in fields[key].items()] if key in fields else []
             for key in ("path", "env_file", "project_directory")
         )
         if not files:
@@ -118,7 +120,11 @@ class _Reader:
         base = source.text(fields["service"], "service") if "service" in fields else ""
         if "file" in fields:
             file = source.path(source.text(fields["file"], "file"))
-            services = {key: it for each in self._documents(file) for key, it in _services_of(each).items()}
+            services = {
+                key: definition
+                for document in self._documents(file)
+                for key, definition in _services_of(document).items()
+            }
             source = source._replace(directory=file.parent)
         if base not in services:
             raise extends.place.mistake(f"service {name} extends {base!r}, which is missing", "Correct it.")
@@ -129,7 +135,11 @@ def _services_of(document: Mapping[str, Node]) -> Mapping[str, Node]:
     if "services" in document:
         return document["services"].entries("services")
     # The first version of the format has the services at the top.
-    return {name: it for name, it in document.items() if isinstance(it.value, dict) and "image" in it.value}
+    return {
+        name: definition
+        for name, definition in document.items()
+        if isinstance(definition.value, dict) and "image" in definition.value
+    }
 
 
 def _shared_files(documents: Sequence[Mapping[str, Node]]) -> dict[tuple[str, str], Node]:

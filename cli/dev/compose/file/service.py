@@ -69,12 +69,12 @@ class Service:
     @cached_property
     def profiles(self) -> set[str]:
         """The profiles, of which one must be active. Without any, the service always runs."""
-        return {self._text(*each) for each in self._items("profiles")}
+        return {self._text(*item) for item in self._items("profiles")}
 
     @cached_property
     def replicas(self) -> str:
         """The number of containers, as it is written."""
-        counts = [self._field(*each, "replicas") for each in self._values("deploy")]
+        counts = [self._field(*deploy, "replicas") for deploy in self._values("deploy")]
         return next(filter(None, reversed(counts)), "") or self.text("scale") or "1"
 
     @cached_property
@@ -85,9 +85,9 @@ class Service:
             if isinstance(node.value, dict):
                 for network in node.value.values():
                     aliases = network.entries("a network").get("aliases")
-                    names |= {self._text(each, source) for each in (aliases.items() if aliases else ())}
+                    names |= {self._text(alias, source) for alias in (aliases.items() if aliases else ())}
                     names.add(self._field(network, source, "ipv4_address"))
-        return {each.lower() for each in names if each}
+        return {name.lower() for name in names if name}
 
     @cached_property
     def environment(self) -> dict[str, str]:
@@ -113,16 +113,16 @@ class Service:
     @property
     def published_ports(self) -> list[int]:
         """The fixed ports of this machine that lead to the container."""
-        return [port for each in self._ports.values() for port in each if port]
+        return [port for ports in self._ports.values() for port in ports if port]
 
     @cached_property
     def needs(self) -> list[str]:
         """The services that Compose starts with this service."""
-        names = [self._text(*each).partition(":")[0] for each in self._items("links")]
+        names = [self._text(*item).partition(":")[0] for item in self._items("links")]
         for node, source in self._values("depends_on"):
             is_long = isinstance(node.value, dict)
             names += (
-                node.entries("depends_on") if is_long else [self._text(it, source) for it in node.items()]
+                node.entries("depends_on") if is_long else [self._text(item, source) for item in node.items()]
             )
         return names
 
@@ -137,7 +137,7 @@ class Service:
             else:
                 text = self._text(node, source)
             found = _PORT.fullmatch(text)
-            if found is None or any(int(each or 0) > 65535 for each in found.groups()[:4]):
+            if found is None or any(int(digits or 0) > 65535 for digits in found.groups()[:4]):
                 raise node.place.mistake(f"{self.name}: {text!r} is not a port", 'Write it like "9092:9092".')
             first = int(found[3])
             host = int(found[1] or 0)
@@ -150,7 +150,10 @@ class Service:
     def mounts(self) -> dict[str, Mount]:
         """The files and folders that the container gets, by their paths in the container."""
         mounts: dict[str, Mount] = dict(self.built.copies)
-        mounts |= {it.target: it.origin if isinstance(it.origin, Path) else None for it in self._volumes}
+        mounts |= {
+            volume.target: volume.origin if isinstance(volume.origin, Path) else None
+            for volume in self._volumes
+        }
         for section, folder in (("configs", "/"), ("secrets", "/run/secrets")):
             for node, source in self._items(section):
                 name = self._field(node, source, "source") or self._text(node, source)
@@ -161,12 +164,12 @@ class Service:
     @cached_property
     def origins(self) -> dict[str, Path | str]:
         """The folder of this machine, or the name of the volume, at each mount point."""
-        return {each.target: each.origin for each in self._volumes if each.origin}
+        return {volume.target: volume.origin for volume in self._volumes if volume.origin}
 
     def writes_to(self, origin: Path | str) -> bool:
         """Whether the container may write to one of another container's `origins`."""
         try:
-            return any(each.origin == origin and not each.is_read_only for each in self._volumes)
+            return any(volume.origin == origin and not volume.is_read_only for volume in self._volumes)
         except OperationError:  # Compose would not start this service
             return False
 
@@ -198,7 +201,7 @@ class Service:
         if entrypoint is None:  # the file's entry point also clears the image's command
             entrypoint = self.built.entrypoint
             command = self.built.command if command is None else command
-        return [each for each in (*entrypoint, *(command or ())) if each]
+        return [word for word in (*entrypoint, *(command or ())) if word]
 
     @cached_property
     def directory(self) -> str:
@@ -208,7 +211,7 @@ class Service:
     def _words(self, key: str) -> list[str] | None:
         for node, source in list(self._values(key))[-1:]:
             if isinstance(node.value, list):
-                return [self._text(each, source) for each in node.value]
+                return [self._text(item, source) for item in node.value]
             try:
                 return None if node.value is None else shlex.split(self._text(node, source))
             except ValueError:
@@ -221,7 +224,7 @@ class Service:
 
     def text(self, key: str) -> str:
         """The value of a key that has a single value, or an empty text."""
-        values = [self._text(*each) for each in self._values(key) if each[0].value is not None]
+        values = [self._text(*value) for value in self._values(key) if value[0].value is not None]
         return values[-1] if values else ""
 
     @cached_property

@@ -103,9 +103,11 @@ class _ScriptReader:
         if command.program == "cd":
             target = posixpath.join(self._directory or UNKNOWN, *command.arguments[-1:] or [UNKNOWN])
             self._directory = target if self._is_certain else UNKNOWN
-        operands = [each for each in command.arguments if not re.fullmatch(r"[-+]\w*|pipefail", each)]
+        operands = [
+            argument for argument in command.arguments if not re.fullmatch(r"[-+]\w*|pipefail", argument)
+        ]
         is_shell = command.program in _SHELLS and bool(operands)
-        if is_shell and any(re.fullmatch(r"-[a-z]*c[a-z]*", each) for each in command.arguments):
+        if is_shell and any(re.fullmatch(r"-[a-z]*c[a-z]*", argument) for argument in command.arguments):
             self._read(_statements(operands[0]), depth + 1)
         elif is_shell:
             self.call(operands, depth)
@@ -142,14 +144,14 @@ class _ScriptReader:
                         self._read(statements[position:end], depth + 1)
                     position = end
                 case ["export" | "local" | "readonly" | "declare", *words]:
-                    expanded = [self._expanded(each) for each in words]
+                    expanded = [self._expanded(word) for word in words]
                     self._assign(expanded, is_certain=self._is_certain)
                     if any(
-                        UNKNOWN in each.partition("=")[0] for each in expanded
+                        UNKNOWN in word.partition("=")[0] for word in expanded
                     ):  # as in `export $(cat .env)`
                         self.call(["export", UNKNOWN], depth)
                 case [*words] if all(map(_ASSIGNMENT.fullmatch, words)):
-                    self._assign([self._expanded(each) for each in words], is_certain=self._is_certain)
+                    self._assign([self._expanded(word) for word in words], is_certain=self._is_certain)
                 case [first, *rest] if first not in _OPENING | _CLOSING:
                     self._call_with_redirections([first, *rest], depth)
                 case [first, *rest] if first in _CLOSING:
@@ -211,7 +213,7 @@ def _statements(script: str) -> list[list[str]]:
                 statements.append([])
         elif token["word"] or token["redirection"]:
             statements[-1].append(token["word"] or token["redirection"] + token["operand"])
-    return [each for each in statements if each]
+    return [statement for statement in statements if statement]
 
 
 def _as_one_word(document: re.Match[str]) -> str:
@@ -239,7 +241,7 @@ def _certainties(statements: Sequence[Sequence[str]]) -> Iterator[bool]:
 
 def _nesting_change(statement: Sequence[str]) -> int:
     keywords = list(_leading_keywords(statement))
-    return sum(each in _OPENING for each in keywords) - sum(each in _CLOSING for each in keywords)
+    return sum(keyword in _OPENING for keyword in keywords) - sum(keyword in _CLOSING for keyword in keywords)
 
 
 def _leading_keywords(statement: Sequence[str]) -> Iterator[str]:

@@ -102,7 +102,7 @@ def read_env_file(path: Path, variables: Mapping[str, str], *, is_raw: bool = Fa
         if entry["literal"] is not None:
             values[name] = entry["literal"].replace("\\'", "'")
         elif entry["quoted"] is not None:
-            unescaped = re.sub(r"\\(.)", lambda each: _ESCAPES.get(each[1], each[0]), entry["quoted"])
+            unescaped = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), entry["quoted"])
             values[name] = interpolate(unescaped, {**values, **variables}, place)
         elif entry["plain"] is not None:
             plain = entry["plain"].partition(" #")[0].rstrip()

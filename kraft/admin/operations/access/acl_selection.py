@@ -22,7 +22,7 @@ RESOURCE_TYPES: Final = {
 }
 PATTERNS: Final = {"literal": 3, "prefixed": 4}
 PERMISSIONS: Final = {"deny": 2, "allow": 3}
-OPERATIONS: Final = {each.name.lower().replace("_", "-"): each.value for each in AclOperation}
+OPERATIONS: Final = {member.name.lower().replace("_", "-"): member.value for member in AclOperation}
 
 POSSIBLE: Final[dict[str, frozenset[int]]] = {
     "topic": ON_TOPIC,
@@ -136,7 +136,7 @@ class AclSelection(msgspec.Struct, frozen=True):
                     f"{host!r} is not an IP address",
                     "Pass an address, or a network like 10.0.0.0/8; ACLs cannot match host names.",
                 )
-        for kind, _, name in (_principal(each).partition(":") for each in self.principals):
+        for kind, _, name in (_principal(principal).partition(":") for principal in self.principals):
             if kind != "User" and kind.lower() == "user":
                 raise invalid(f"{kind!r} is not a valid principal type", f"Write User:{name}.")
             if "," in name and "=" not in name:  # the name in a certificate has both

@@ -37,7 +37,8 @@ async def has_authorizer(target: Target, brokers: Sequence[int]) -> dict[int, bo
     requests = dict.fromkeys(brokers, request)
     asked = await ask_brokers(target, ApiKey.DESCRIBE_ACLS, requests, DescribeAclsResponse)
     return {
-        broker: each.error_code != ErrorCode.SECURITY_DISABLED for broker, each in asked.responses.items()
+        broker: response.error_code != ErrorCode.SECURITY_DISABLED
+        for broker, response in asked.responses.items()
     }
 
 
@@ -49,9 +50,9 @@ async def create_acls(target: Target, acls: Sequence[Acl]) -> None:
         ApiKey.CREATE_ACLS,
         request,
         CreateAclsResponse,
-        codes=lambda got: (each.error_code for each in got.results),
+        codes=lambda got: (result.error_code for result in got.results),
     )
-    _check_all([(each.error_code, each.error_message) for each in response.results], "created")
+    _check_all([(result.error_code, result.error_message) for result in response.results], "created")
     await _wait_until(target, set(acls).issubset)
 
 
@@ -75,10 +76,12 @@ async def apply_acl_deletion(target: Target, acls: Sequence[Acl]) -> None:
         ApiKey.DELETE_ACLS,
         request,
         DeleteAclsResponse,
-        codes=lambda got: (each.error_code for each in got.filter_results),
+        codes=lambda got: (result.error_code for result in got.filter_results),
     )
-    results = (each.matching_acls[0] if each.matching_acls else each for each in response.filter_results)
-    _check_all([(each.error_code, each.error_message) for each in results], "deleted")
+    results = (
+        result.matching_acls[0] if result.matching_acls else result for result in response.filter_results
+    )
+    _check_all([(result.error_code, result.error_message) for result in results], "deleted")
     await _wait_until(target, set(acls).isdisjoint)
 
 
@@ -129,16 +132,16 @@ def codes_of(acl: Acl) -> tuple[int, str, int, str, str, int, int]:
 def _acls(response: DescribeAclsResponse) -> list[Acl]:
     return [
         Acl(
-            each.principal,
+            acl.principal,
             _word(RESOURCE_TYPES, resource.resource_type),
             resource.resource_name,
             _word(PATTERNS, resource.pattern_type),
-            _word(PERMISSIONS, each.permission_type),
-            _word(OPERATIONS, each.operation),
-            each.host,
+            _word(PERMISSIONS, acl.permission_type),
+            _word(OPERATIONS, acl.operation),
+            acl.host,
         )
         for resource in response.resources
-        for each in resource.acls
+        for acl in resource.acls
     ]
 
 
@@ -147,4 +150,4 @@ def _code(table: Mapping[str, int], word: str) -> int:
 
 
 def _word(table: Mapping[str, int], code: int) -> str:
-    return next((word for word, each in table.items() if each == code), str(code))
+    return next((word for word, word_code in table.items() if word_code == code), str(code))

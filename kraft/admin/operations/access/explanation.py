@@ -74,7 +74,7 @@ def _delay_doubts(actions: Sequence[Acl], acls: Sequence[Acl], settings: dict[st
         ):
             name = name.removeprefix(DELAY_PREFIX)
             served = msgspec.structs.replace(action, resource_name=name)
-            if not all(each.allowed for each in explain([served], acls, settings)):
+            if not all(decision.allowed for decision in explain([served], acls, settings)):
                 yield (
                     f"kraft-node allows WRITE on {action.resource_name} only with WRITE on {name}, "
                     f"which {action.principal} lacks"
@@ -100,14 +100,19 @@ def explain(
         assert codes is not None
         named = (acl.host for acl in acls if acl.covers(action.resource_type, action.resource_name))
         networks = {host: network for host in named if (network := _network(host))}
-        widest_first = [host for _, host in sorted((each.prefixlen, host) for host, each in networks.items())]
+        widest_first = [
+            host
+            for _, host in sorted((named_network.prefixlen, host) for host, named_network in networks.items())
+        ]
         shown: dict[str, bool] = {}
         for host in dict.fromkeys([action.host, *(widest_first if action.host == "*" else ())]):
             address = _address_in(host, networks.values())
             verdict = authorizer.decide(
                 action.principal, address, codes.operation, codes.resource_type, codes.resource_name
             )
-            around = (shown[each] for each in reversed(shown) if host_matches(each, address))
+            around = (
+                shown[named_host] for named_host in reversed(shown) if host_matches(named_host, address)
+            )
             if verdict.allowed != next(around, None):
                 shown[host] = verdict.allowed
                 yield ExplainedAction(
@@ -131,7 +136,7 @@ async def authorizer_settings(target: Target) -> tuple[dict[str, str], tuple[str
             f"{_SUPER_USERS} and {_ALLOW_EVERYONE} are unknown, and are treated as unset: {error.reason}",
         )
     first, *others = described.resources
-    hidden = [each.key for each in first.configs if each.sensitive]
+    hidden = [config.key for config in first.configs if config.sensitive]
     doubts = [f"the broker hides the value of {key}, which is treated as unset here" for key in hidden]
     doubts += (
         f"brokers {first.name} and {other.name} differ in {key}; "
@@ -162,8 +167,8 @@ def _address_in(host: str, others: Iterable[IPv4Network | IPv6Network]) -> str:
     if network is None:
         return host
     offset = 0
-    smaller = (each for each in others if each.prefixlen > network.prefixlen and each[0] in network)
-    for start, size in sorted((int(each[0]) - int(network[0]), each.num_addresses) for each in smaller):
+    smaller = (other for other in others if other.prefixlen > network.prefixlen and other[0] in network)
+    for start, size in sorted((int(subnet[0]) - int(network[0]), subnet.num_addresses) for subnet in smaller):
         if start <= offset:
             offset = max(offset, start + size)
     return str(network[offset % network.num_addresses])

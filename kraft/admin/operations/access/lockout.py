@@ -22,7 +22,7 @@ async def find_lockout(
 ) -> Lockout | None:
     """Whether the user of a login by password loses ALTER on the cluster, from every host."""
     login = target.user_name
-    if not login or not any(each.resource_type == "cluster" for each in (*created, *deleted)):
+    if not login or not any(acl.resource_type == "cluster" for acl in (*created, *deleted)):
         return None
     try:
         before = await list_acls(target)
@@ -31,7 +31,9 @@ async def find_lockout(
     after = sorted({*before, *created}.difference(deleted))
     settings, doubts = await authorizer_settings(target)
     action = Acl(f"User:{login}", "cluster", CLUSTER_NAME, "literal", "allow", "alter", "*")
-    could, can = (any(each.allowed for each in explain([action], acls, settings)) for acls in (before, after))
+    could, can = (
+        any(decision.allowed for decision in explain([action], acls, settings)) for acls in (before, after)
+    )
     if can or not could:
         return None
     reason = f"{login}, the user that this command is logged in as, loses the permission to change ACLs"

@@ -81,7 +81,9 @@ async def list_quotas(target: Target, matching: QuotaHolder | None = None) -> tu
     limits = _limits_by_entity(response)
     wanted = (matching or QuotaHolder()).names.items()
     return tuple(
-        ClientQuotas(each, limits[each]) for each in sorted(limits, key=str) if wanted <= each.names.items()
+        ClientQuotas(entity, limits[entity])
+        for entity in sorted(limits, key=str)
+        if wanted <= entity.names.items()
     )
 
 
@@ -94,16 +96,16 @@ async def matching_holders(target: Target, given: QuotaHolder) -> list[QuotaHold
     """The entities with quotas for which the patterns of `given` stand. No pattern matches DEFAULT_NAME."""
     if not any(map(is_pattern, given.names.values())):
         return [given]
-    holders = [each.entity for each in await list_quotas(target)]
+    holders = [quotas.entity for quotas in await list_quotas(target)]
     if given in holders:
         return [given]
     found = [
-        each
-        for each in holders
-        if each.names.keys() == given.names.keys()
+        holder
+        for holder in holders
+        if holder.names.keys() == given.names.keys()
         and all(
             name == given.names[kind] or (name != DEFAULT_NAME and matches(name, given.names[kind]))
-            for kind, name in each.names.items()
+            for kind, name in holder.names.items()
         )
     ]
     if not found:
@@ -114,7 +116,7 @@ async def matching_holders(target: Target, given: QuotaHolder) -> list[QuotaHold
 async def plan_quota_deletion(target: Target, entity: QuotaHolder, keys: Sequence[str] = ()) -> ClientQuotas:
     """The limits to delete: those of `keys`, or else all limits of the entity."""
     _check_entity(entity)
-    limits = next((each.limits for each in await list_quotas(target) if each.entity == entity), {})
+    limits = next((quotas.limits for quotas in await list_quotas(target) if quotas.entity == entity), {})
     missing = [key for key in keys if key not in limits]
     if missing or not limits:
         reason = f"{entity} has no {missing[0] if missing else 'quotas'}"
@@ -156,10 +158,10 @@ async def _alter(target: Target, entity: QuotaHolder, changes: Mapping[str, floa
         ApiKey.ALTER_CLIENT_QUOTAS,
         AlterClientQuotasRequest([entry(parts, operations)]),
         AlterClientQuotasResponse,
-        codes=lambda got: (each.error_code for each in got.entries),
+        codes=lambda got: (result.error_code for result in got.entries),
     )
-    for each in response.entries:
-        check(each.error_code, each.error_message, needs="ALTER_CONFIGS")
+    for result in response.entries:
+        check(result.error_code, result.error_message, needs="ALTER_CONFIGS")
 
     def shows(described: DescribeClientQuotasResponse) -> bool:
         limits = _limits_by_entity(described).get(entity, {})
@@ -178,9 +180,9 @@ def _limits_by_entity(response: DescribeClientQuotasResponse) -> dict[QuotaHolde
     limits = {}
     for entry in response.entries or ():
         names = {
-            each.entity_type: DEFAULT_NAME if each.entity_name is None else each.entity_name
-            for each in entry.entity
+            part.entity_type: DEFAULT_NAME if part.entity_name is None else part.entity_name
+            for part in entry.entity
         }
         entity = QuotaHolder(*map(names.get, _ENTITY_TYPES))
-        limits[entity] = dict(sorted((each.key, each.value) for each in entry.values))
+        limits[entity] = dict(sorted((limit.key, limit.value) for limit in entry.values))
     return limits

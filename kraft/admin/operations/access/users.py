@@ -72,7 +72,9 @@ async def plan_password(
             f"Kafka refuses {iterations} iterations", f"Choose from {ITERATIONS[0]} to {ITERATIONS[-1]}."
         )
     existing = {
-        each.mechanism: each.iterations for each in await list_credentials(target) if each.user == user
+        credential.mechanism: credential.iterations
+        for credential in await list_credentials(target)
+        if credential.user == user
     }
     chosen = parse_mechanisms(mechanisms) or list(existing) or [DEFAULT_MECHANISM]
     return PasswordPlan(
@@ -98,9 +100,9 @@ async def plan_user_deletion(
     """The credentials to delete: those of `mechanisms`, or else all credentials of the user."""
     chosen = parse_mechanisms(mechanisms)
     credentials = await list_credentials(target)
-    existing = {each.mechanism: each for each in credentials if each.user == user}
+    existing = {credential.mechanism: credential for credential in credentials if credential.user == user}
     if not existing:
-        raise not_found("user", user, (each.user for each in credentials))
+        raise not_found("user", user, (credential.user for credential in credentials))
     for name in chosen:
         if name not in existing:
             reason = f"user {user!r} has no {name} credential"
@@ -131,10 +133,10 @@ async def _alter(
         ApiKey.ALTER_USER_SCRAM_CREDENTIALS,
         request,
         AlterUserScramCredentialsResponse,
-        codes=lambda got: (each.error_code for each in got.results),
+        codes=lambda got: (result.error_code for result in got.results),
     )
-    for each in response.results:
-        check(each.error_code, each.error_message, needs="ALTER")
+    for result in response.results:
+        check(result.error_code, result.error_message, needs="ALTER")
     await wait_until_visible(
         target,
         ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
@@ -147,8 +149,8 @@ async def _alter(
 def _credentials(response: DescribeUserScramCredentialsResponse) -> list[UserCredential]:
     names = {mechanism.code: name for name, mechanism in _MECHANISMS.items()}
     return [
-        UserCredential(result.user, names[each.mechanism], each.iterations)
+        UserCredential(result.user, names[info.mechanism], info.iterations)
         for result in response.results
-        for each in result.credential_infos
-        if each.mechanism in names
+        for info in result.credential_infos
+        if info.mechanism in names
     ]

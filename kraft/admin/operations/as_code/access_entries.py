@@ -75,11 +75,13 @@ def read_quota(node: Node) -> Resource:
         check_lengths(holder.names.values())
         parse_quotas(holder, {})
     values = {}
-    for key, each in fields.items():
-        text = each.text(key)
-        with at(each.place):
+    for key, field in fields.items():
+        text = field.text(key)
+        with at(field.place):
             values[key] = number_text(parse_quotas(holder, {key: text}).limits[key])
-    return Resource(Kind.QUOTA, holder, values, node.place, {key: each.place for key, each in fields.items()})
+    return Resource(
+        Kind.QUOTA, holder, values, node.place, {key: field.place for key, field in fields.items()}
+    )
 
 
 def read_acls(node: Node) -> list[Resource]:
@@ -87,16 +89,16 @@ def read_acls(node: Node) -> list[Resource]:
     is_verbatim = "resource_type" in node.entries("an ACL")
     acls = [_verbatim(node)] if is_verbatim else _combinations(node)
     with at(node.place):
-        check_lengths({text for each in acls for text in (each.principal, each.resource_name, each.host)})
-    return [Resource(Kind.ACL, each, place=node.place) for each in acls]
+        check_lengths({text for acl in acls for text in (acl.principal, acl.resource_name, acl.host)})
+    return [Resource(Kind.ACL, acl, place=node.place) for acl in acls]
 
 
 def _verbatim(node: Node) -> Acl:
     fields = node.fields("an ACL with resource_type", Acl.__struct_fields__)
     _require(fields, Acl.__struct_fields__, node.place)
     texts = {
-        key: _choice(each, key, _WORDS[key]) if key in _WORDS else each.text(key)
-        for key, each in fields.items()
+        key: _choice(field, key, _WORDS[key]) if key in _WORDS else field.text(key)
+        for key, field in fields.items()
     }
     return Acl(**texts)
 
@@ -104,9 +106,9 @@ def _verbatim(node: Node) -> Acl:
 def _combinations(node: Node) -> tuple[Acl, ...]:
     fields = node.fields("an ACL", _ACL_KEYS, _ACL_SYNONYMS)
     _require(fields, ("principal", "operations"), node.place)
-    for key, each in fields.items():
-        if not each.items():  # empty hosts would stand for all hosts
-            raise each.place.mistake(f"{key} has no value", "Add a value, or remove the line.")
+    for key, field in fields.items():
+        if not field.items():  # empty hosts would stand for all hosts
+            raise field.place.mistake(f"{key} has no value", "Add a value, or remove the line.")
     resources = [
         (kind, name)
         for key, kind in ACL_RESOURCES.items()
@@ -120,7 +122,7 @@ def _combinations(node: Node) -> tuple[Acl, ...]:
             "the ACL has no resource", "Add topic, group, transactional_id or `cluster: true`."
         )
     principals = fields["principal"].texts("principal")
-    operations = [_spelled(each) for each in words(fields["operations"], "an operation")]
+    operations = [_spelled(word) for word in words(fields["operations"], "an operation")]
     hosts = words(fields["hosts"], "a host") if "hosts" in fields else ["*"]
     permission = _choice(fields["permission"], "permission", PERMISSIONS) if "permission" in fields else None
     if len(principals) * len(resources) * len(operations) * len(hosts) > _MAX_COMBINATIONS:

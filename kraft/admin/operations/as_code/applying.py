@@ -66,7 +66,7 @@ async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
 async def _change_topics(target: Target, work: TopicWork, caller: Caller) -> None:
     """Replicas are added before the configs change, and removed afterwards, so min.insync.replicas holds."""
     failures = await create_topics(target, work.new, validate_only=False)
-    if created := [each.name for each in work.new if each.name not in failures]:
+    if created := [topic.name for topic in work.new if topic.name not in failures]:
         caller.done(Action.CREATE, Kind.TOPIC, len(created))
         await wait_for_topic(target, created[-1], lambda topic: topic is not None)
     _raise_first(failures, work)
@@ -85,8 +85,11 @@ async def _change_topics(target: Target, work: TopicWork, caller: Caller) -> Non
 
 async def _change_subjects(target: Target, plan: ClusterPlan, caller: Caller) -> None:
     """Configs come first, since the new versions were checked under them."""
-    steps = {each.resource.name: each for each in plan.of(Kind.SUBJECT, Action.CREATE, Action.ALTER)}
-    last_versions = {each.subject: each for each in plan.new_versions}
+    steps = {
+        subject_step.resource.name: subject_step
+        for subject_step in plan.of(Kind.SUBJECT, Action.CREATE, Action.ALTER)
+    }
+    last_versions = {version.subject: version for version in plan.new_versions}
     numbers: dict[tuple[str, int], int] = {}
     unconfigured = set()
     try:
@@ -116,9 +119,12 @@ async def _register(target: Target, new: NewVersion, numbers: Mapping[tuple[str,
     target.require_unlocked()
     references = tuple(
         replace(
-            each, version=numbers.get((referenced_subject(new.subject, each), each.version), each.version)
+            reference,
+            version=numbers.get(
+                (referenced_subject(new.subject, reference), reference.version), reference.version
+            ),
         )
-        for each in new.schema.references or ()
+        for reference in new.schema.references or ()
     )
     schema = replace(new.schema, references=references or None)
     with translated():
@@ -134,7 +140,7 @@ def _raise_first(failures: Mapping[str, OperationError], work: TopicWork) -> Non
 async def _take_each(
     target: Target, plan: ClusterPlan, kinds: Iterable[Kind], actions: Sequence[Action], caller: Caller
 ) -> None:
-    for step in (each for kind in kinds for each in plan.of(kind, *actions)):
+    for step in (step for kind in kinds for step in plan.of(kind, *actions)):
         try:
             await _take(target, step, caller)
         except OperationError as error:
@@ -148,7 +154,7 @@ async def _change_mirror(target: Target, step: Step, source: MirrorSource | None
     if step.action is Action.DELETE:
         await delete_mirror(target, name)
         return
-    paused = {each.name for each in (await visible_mirrors(target)).mirrors if each.settings.is_paused}
+    paused = {mirror.name for mirror in (await visible_mirrors(target)).mirrors if mirror.settings.is_paused}
     settings = mirror_settings(step.resource.values, is_paused=name in paused)
     await put_mirror(target, name, settings, source)
 
@@ -162,11 +168,11 @@ async def _take(target: Target, step: Step, caller: Caller) -> None:
     elif resource.kind is Kind.MIRROR:
         await _change_mirror(target, step, caller.sources.get(resource.name))
     elif isinstance(resource.subject, quotas.QuotaHolder):
-        limits = {each.key: float(each.after or each.before or 0) for each in step.values}
+        limits = {value.key: float(value.after or value.before or 0) for value in step.values}
         change = quotas.apply_quota_deletion if step.action is Action.DELETE else quotas.set_quotas
         await change(target, quotas.ClientQuotas(resource.subject, limits))
     else:
-        rounds = {each.key: each.after or each.before for each in step.values} or {
+        rounds = {value.key: value.after or value.before for value in step.values} or {
             users.DEFAULT_MECHANISM: None
         }
         for mechanism, text in rounds.items():

@@ -53,12 +53,12 @@ class Step(NamedTuple):
     @property
     def new_configs(self) -> dict[str, str | None]:
         """The changed values, without the COUNTS of a topic."""
-        return {each.key: each.after for each in self.values if each.key not in COUNTS}
+        return {change.key: change.after for change in self.values if change.key not in COUNTS}
 
     def count_change(self, key: str) -> tuple[int, int] | None:
         """One of COUNTS before and after the step, if the step changes that count of an existing topic."""
-        changes = (each for each in self.values if each.key == key and self.action is Action.ALTER)
-        return next(((int(each.before or 0), int(each.after or 0)) for each in changes), None)
+        changes = (change for change in self.values if change.key == key and self.action is Action.ALTER)
+        return next(((int(change.before or 0), int(change.after or 0)) for change in changes), None)
 
 
 class Differences(NamedTuple):
@@ -71,22 +71,22 @@ class Differences(NamedTuple):
 def compare(wanted: Inventory, present: Inventory) -> Differences:
     """The differences, by kind and name. `schema_planning` compares the subjects."""
     steps = (
-        _step(each, present.resources.get(key))
-        for key, each in wanted.resources.items()
-        if each.kind is not Kind.SUBJECT
+        _step(resource, present.resources.get(key))
+        for key, resource in wanted.resources.items()
+        if resource.kind is not Kind.SUBJECT
     )
     deletions = (
-        _deletion(each, wanted.resources.get(key))
-        for key, each in present.resources.items()
-        if key in wanted.resources or wanted.answers_for(each)
+        _deletion(resource, wanted.resources.get(key))
+        for key, resource in present.resources.items()
+        if key in wanted.resources or wanted.answers_for(resource)
     )
     return Differences(_ordered(steps), _ordered(deletions))
 
 
 def _ordered(steps: Iterable[Step | None]) -> list[Step]:
     ranks = {kind: rank for rank, kind in enumerate(Kind)}
-    found = (each for each in steps if each is not None)
-    return sorted(found, key=lambda each: (ranks[each.resource.kind], each.resource.name))
+    found = (step for step in steps if step is not None)
+    return sorted(found, key=lambda step: (ranks[step.resource.kind], step.resource.name))
 
 
 def _step(wanted: Resource, present: Resource | None) -> Step | None:
@@ -99,7 +99,7 @@ def _step(wanted: Resource, present: Resource | None) -> Step | None:
     if present is None and wanted.kind not in CONFIG_SCOPES:
         return Step(Action.CREATE, wanted, tuple(values))
     if present is not None and wanted.kind is Kind.TOPIC:
-        values += (each for each in _unlisted(present, wanted) if each.key not in COUNTS)
+        values += (change for change in _unlisted(present, wanted) if change.key not in COUNTS)
     if present is not None and wanted.kind is Kind.MIRROR:
         values += _unlisted(present, wanted)
     return Step(Action.ALTER, wanted, tuple(values)) if values else None

@@ -45,16 +45,20 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
     if Kind.SUBJECT in kinds:
         gaps += await _add_subjects(target, scope, snapshot.inventory, is_required=len(kinds) == 1)
     everything = snapshot.inventory.resources
-    chosen = {key: each for key, each in everything.items() if scope.covers(each)}
+    chosen = {key: resource for key, resource in everything.items() if scope.covers(resource)}
     warnings = [
-        f"{key} of {each.label} is left out, because the brokers hide its value"
-        for each in chosen.values()
-        for key, value in each.values.items()
+        f"{key} of {resource.label} is left out, because the brokers hide its value"
+        for resource in chosen.values()
+        for key, value in resource.values.items()
         if value == HIDDEN and key not in PASSING_KEYS
     ]
     return Export(
         document_of(Inventory(chosen, snapshot.inventory.kinds, scope)),
-        [each.label for each in chosen.values() if each.values or each.versions or each.kind is Kind.ACL],
+        [
+            resource.label
+            for resource in chosen.values()
+            if resource.values or resource.versions or resource.kind is Kind.ACL
+        ],
         [*gaps, *warnings],
     )
 
@@ -72,37 +76,43 @@ async def _add_subjects(
             raise
         return [f"the schemas are left out: {error}"]
     inventory.kinds.add(Kind.SUBJECT)
-    inventory.resources.update((each.key, each) for each in subjects)
+    inventory.resources.update((subject.key, subject) for subject in subjects)
     return [
-        f"the metadata and rules of {each.label} are left out"
-        for each in subjects
-        if any(schema.metadata or schema.rule_set for schema, _ in each.versions)
+        f"the metadata and rules of {subject.label} are left out"
+        for subject in subjects
+        if any(schema.metadata or schema.rule_set for schema, _ in subject.versions)
     ]
 
 
 def document_of(inventory: Inventory) -> Document:
     """The sections of the inventory's kinds, in a stable order."""
-    found = {kind: sorted(inventory.of_kind(kind), key=lambda each: each.name) for kind in Kind}
+    found = {kind: sorted(inventory.of_kind(kind), key=lambda resource: resource.name) for kind in Kind}
     configs: Document = {}
     for section, kind in CONFIG_SECTIONS.items():
-        by_name = {each.name: values for each in found[kind] if (values := _configs(each))}
+        by_name = {resource.name: values for resource in found[kind] if (values := _configs(resource))}
         if kind in inventory.kinds:
             configs[section] = by_name.get("", {}) if kind is Kind.CLUSTER else by_name
     sections: dict[Kind, tuple[str, object]] = {
-        Kind.TOPIC: ("topics", {each.name: _topic(each) for each in found[Kind.TOPIC]}),
-        Kind.USER: ("users", {each.name: _user(each) for each in found[Kind.USER]}),
+        Kind.TOPIC: ("topics", {topic.name: _topic(topic) for topic in found[Kind.TOPIC]}),
+        Kind.USER: ("users", {user.name: _user(user) for user in found[Kind.USER]}),
         Kind.ACL: (
             "acls",
-            list(_acls(each.subject for each in found[Kind.ACL] if isinstance(each.subject, Acl))),
+            list(_acls(acl.subject for acl in found[Kind.ACL] if isinstance(acl.subject, Acl))),
         ),
         Kind.QUOTA: ("quotas", list(map(_quota, found[Kind.QUOTA]))),
     }
     if found[Kind.MIRROR] or inventory.kinds == {Kind.MIRROR}:  # releases before 0.8.0 refuse the section
-        sections[Kind.MIRROR] = "mirrors", {each.name: mirror_entry(each) for each in found[Kind.MIRROR]}
+        sections[Kind.MIRROR] = (
+            "mirrors",
+            {mirror.name: mirror_entry(mirror) for mirror in found[Kind.MIRROR]},
+        )
     if found[Kind.SUBJECT] or inventory.kinds == {Kind.SUBJECT}:  # likewise before 0.9.0
-        sections[Kind.SUBJECT] = "schemas", {each.name: subject_entry(each) for each in found[Kind.SUBJECT]}
+        sections[Kind.SUBJECT] = (
+            "schemas",
+            {subject.name: subject_entry(subject) for subject in found[Kind.SUBJECT]},
+        )
     head: Document = {"scope": list(inventory.scope.patterns), "configs": configs}
-    listed = dict(each for kind, each in sections.items() if kind in inventory.kinds)
+    listed = dict(section for kind, section in sections.items() if kind in inventory.kinds)
     return {key: value for key, value in head.items() if value} | listed
 
 
@@ -117,7 +127,7 @@ def _scalar(key: str, value: str) -> object:
 
 
 def _configs(resource: Resource) -> Document:
-    lasting = (each for each in sorted(resource.configs.items()) if each[0] not in PASSING_KEYS)
+    lasting = (config for config in sorted(resource.configs.items()) if config[0] not in PASSING_KEYS)
     return {key: _scalar(key, value) for key, value in lasting if value != HIDDEN}
 
 
@@ -153,7 +163,7 @@ def _acls(acls: Iterable[Acl]) -> Iterator[Document]:
 def _short_entry(group: Sequence[Acl]) -> Document | None:
     """None if the short form cannot say exactly these ACLs, as for a literal name that ends in `*`."""
     first = group[0]
-    operations = [each.operation for each in group]
+    operations = [acl.operation for acl in group]
     name = first.resource_name + ("*" if first.pattern == "prefixed" else "")
     resources: dict[str, Document] = {kind: {key: name} for key, kind in ACL_RESOURCES.items()}
     if (name, first.resource_type) == (CLUSTER_NAME, "cluster"):

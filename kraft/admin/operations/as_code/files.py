@@ -47,7 +47,9 @@ def read_inventory(texts: Iterable[tuple[str, str]]) -> Inventory:
         kinds = set[Kind]()
         patterns = list[str]()
         for document in read_documents(text, last):
-            entries = {key: each for key, each in document.entries("the file").items() if key[:2] != "x-"}
+            entries = {
+                key: section for key, section in document.entries("the file").items() if key[:2] != "x-"
+            }
             fields = Node(document.place, entries).fields("the file", (*SECTIONS, "scope", "ignore"))
             patterns += _scope(fields.pop("scope")) if "scope" in fields else ()
             ignored += _ignored(fields.pop("ignore")) if "ignore" in fields else ()
@@ -57,10 +59,12 @@ def read_inventory(texts: Iterable[tuple[str, str]]) -> Inventory:
         files.append((kinds, patterns))
     if not inventory.kinds:
         raise Place(last, 1).mistake("the file describes nothing", "`kraft export` writes such a file.")
-    inventory.scope = Scope([each for _, patterns in files for each in patterns], ignored)
+    inventory.scope = Scope([pattern for _, patterns in files for pattern in patterns], ignored)
     for kind in inventory.kinds:
         if all(scopes := [patterns for kinds, patterns in files if kind in kinds]):
-            inventory.own_scopes[kind] = Scope([each for patterns in scopes for each in patterns], ignored)
+            inventory.own_scopes[kind] = Scope(
+                [pattern for patterns in scopes for pattern in patterns], ignored
+            )
     return inventory
 
 
@@ -73,7 +77,7 @@ def _scope(node: Node) -> list[str]:
 def _ignored(node: Node) -> list[str]:
     """A misread pattern would spare nothing, so `a*, b*` also counts as two patterns."""
     for item in node.items():
-        if any(re.search(r"^\^|^\.[*+]|\\\.|\$$", each) for each in words(item, "ignore")):
+        if any(re.search(r"^\^|^\.[*+]|\\\.|\$$", pattern) for pattern in words(item, "ignore")):
             advice = "Write it as in a shell, like '*-changelog'."
             raise item.place.mistake("a pattern of ignore is not a regular expression", advice)
     return list(dict.fromkeys((*node.texts("ignore"), *words(node, "ignore"))))
@@ -101,25 +105,25 @@ def _resources(kind: Kind, node: Node) -> Iterator[Resource]:
         case Kind.CLUSTER:
             yield _holder(kind, "", node)
         case Kind.BROKER:
-            for name, each in node.entries("brokers").items():
-                broker = whole_number(Node(each.place, name), "a broker's id", range(2**31))
-                yield _holder(kind, str(broker), each)
+            for name, entry in node.entries("brokers").items():
+                broker = whole_number(Node(entry.place, name), "a broker's id", range(2**31))
+                yield _holder(kind, str(broker), entry)
         case Kind.GROUP:
-            yield from (_holder(kind, name, each) for name, each in node.entries("groups").items())
+            yield from (_holder(kind, name, entry) for name, entry in node.entries("groups").items())
         case Kind.TOPIC:
-            yield from (_topic(*each) for each in named_entries(node, "topic"))
+            yield from (_topic(*entry) for entry in named_entries(node, "topic"))
         case Kind.USER:
-            yield from (read_user(*each) for each in named_entries(node, "user"))
+            yield from (read_user(*entry) for entry in named_entries(node, "user"))
         case Kind.MIRROR:
-            yield from (read_mirror(*each) for each in named_entries(node, "mirror"))
+            yield from (read_mirror(*entry) for entry in named_entries(node, "mirror"))
         case Kind.SUBJECT:
-            yield from (read_subject(*each) for each in named_entries(node, "subject"))
+            yield from (read_subject(*entry) for entry in named_entries(node, "subject"))
         case Kind.QUOTA:
             yield from map(read_quota, node.items() if node.value else ())
         case Kind.ACL:
             if node.value:
-                for each in node.items():
-                    yield from read_acls(each)
+                for item in node.items():
+                    yield from read_acls(item)
 
 
 def _topic(name: str, node: Node) -> Resource:
@@ -135,15 +139,15 @@ def _topic(name: str, node: Node) -> Resource:
         for key in COUNTS
         if key in fields
     }
-    places = {key: each.place for key, each in fields.items()}
+    places = {key: field.place for key, field in fields.items()}
     return Resource(Kind.TOPIC, name, counts | configs.values, node.place, places | configs.places)
 
 
 def _holder(kind: Kind, name: str, node: Node) -> Resource:
     """A resource with the configs of a mapping."""
     entries = node.entries("the configs")
-    values = {key: _config_value(key, each) for key, each in entries.items()}
-    return Resource(kind, name, values, node.place, {key: each.place for key, each in entries.items()})
+    values = {key: _config_value(key, entry) for key, entry in entries.items()}
+    return Resource(kind, name, values, node.place, {key: entry.place for key, entry in entries.items()})
 
 
 def _config_value(key: str, node: Node) -> str:

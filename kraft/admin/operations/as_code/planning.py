@@ -61,16 +61,16 @@ class ClusterPlan(msgspec.Struct):
     @property
     def destroys(self) -> bool:
         """Whether the plan deletes resources or records."""
-        return bool(self.losses) or any(each.action is Action.DELETE for each in self.steps)
+        return bool(self.losses) or any(step.action is Action.DELETE for step in self.steps)
 
     def of(self, kind: Kind, *actions: Action) -> list[Step]:
         """The steps of one kind with one of the actions."""
-        return [each for each in self.steps if each.resource.kind is kind and each.action in actions]
+        return [step for step in self.steps if step.resource.kind is kind and step.action in actions]
 
     def acls(self, action: Action) -> list[Acl]:
         """The ACLs to create, or those to delete."""
-        subjects = (each.resource.subject for each in self.of(Kind.ACL, action))
-        return [each for each in subjects if isinstance(each, Acl)]
+        subjects = (step.resource.subject for step in self.of(Kind.ACL, action))
+        return [subject for subject in subjects if isinstance(subject, Acl)]
 
 
 class TopicWork(NamedTuple):
@@ -139,7 +139,7 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
         plan.obstacles.append(OperationError(FailureKind.CONFLICT, lockout.reason, advice))
     elif lockout:
         plan.warnings.append(lockout.reason)
-    if doomed := [each.resource.name for each in plan.of(Kind.TOPIC, Action.DELETE)]:
+    if doomed := [step.resource.name for step in plan.of(Kind.TOPIC, Action.DELETE)]:
         plan.doomed_topics = await plan_topic_deletions(target, await fetch_topics(target, doomed))
         plan.warnings += (topic.table_warning for topic in plan.doomed_topics if topic.table_warning)
     return plan
@@ -178,14 +178,14 @@ async def _refusals(
         await send_configs(target, ConfigScope.TOPIC, work.configs, validate_only=True),
         await add_partitions(target, work.partitions, validate_only=True),
     ]
-    refusals = [(work.resources[name], error) for each in by_topic for name, error in each.items()]
+    refusals = [(work.resources[name], error) for errors in by_topic for name, error in errors.items()]
     for factor, names in (*work.more_replicas.items(), *work.fewer_replicas.items()):
         try:
             plan.warnings += (await plan_factor(target, factor, names)).warnings
         except OperationError as error:
             error.code = error.code or ErrorCode.INVALID_REPLICATION_FACTOR
             refusals.append((work.resources[names[0]], error))
-    for step in (each for each in plan.steps if each.resource.kind in CONFIG_SCOPES):
+    for step in (step for step in plan.steps if step.resource.kind in CONFIG_SCOPES):
         resource = step.resource
         try:
             checked = await plan_config_change(
@@ -194,7 +194,7 @@ async def _refusals(
             plan.losses += checked.warnings
         except OperationError as error:
             refusals.append((resource, error))
-    return sorted(refusals, key=lambda each: each[0].place)
+    return sorted(refusals, key=lambda refused: refused[0].place)
 
 
 def _key_at_fault(error: OperationError, resource: Resource) -> str:
@@ -219,8 +219,10 @@ async def _explained(target: Target, error: OperationError, resource: Resource) 
         explained.kind = FailureKind.INVALID
     if resource.kind is Kind.TOPIC and error.code is ErrorCode.INVALID_CONFIG:
         with suppress(OperationError):
-            samples = sorted({resource.name, *(each.name for each in (await fetch_topics(target))[:3])})
-            for known in (each.values() for each in (await topic_values(target, samples, ())).resources[:1]):
+            samples = sorted({resource.name, *(topic.name for topic in (await fetch_topics(target))[:3])})
+            for known in (
+                sample.values() for sample in (await topic_values(target, samples, ())).resources[:1]
+            ):
                 explained.next_step = (key not in known and suggestion(key, known)) or explained.next_step
     return explained
 

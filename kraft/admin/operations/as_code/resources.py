@@ -172,7 +172,7 @@ class Inventory(msgspec.Struct):
 
     def of_kind(self, kind: Kind) -> list[Resource]:
         """The resources of one kind."""
-        return [each for each in self.resources.values() if each.kind is kind]
+        return [resource for resource in self.resources.values() if resource.kind is kind]
 
 
 def number_text(number: float) -> str:

@@ -24,7 +24,7 @@ async def check_planned(
     """Raise the refusal as OperationError, and return the warnings. `find` also knows planned versions."""
     level = config["compatibility"]
     lenient = config["policy"] == "LENIENT"
-    directions = [each for each in Direction if level.startswith((each, "FULL"))]
+    directions = [direction for direction in Direction if level.startswith((direction, "FULL"))]
     refusals = list[str]()
     warnings = list[str]()
     try:
@@ -38,9 +38,9 @@ async def check_planned(
                     )
                     continue
                 before = await _parsed(subject, old, find, is_stored=True)
-                for verdict in (parsed.check(before, each, lenient=lenient) for each in directions):
-                    refusals += (f"{against}: {each}" for each in verdict.refusals)
-                    warnings += (f"{against}: {each}" for each in verdict.warnings)
+                for verdict in (parsed.check(before, direction, lenient=lenient) for direction in directions):
+                    refusals += (f"{against}: {refusal}" for refusal in verdict.refusals)
+                    warnings += (f"{against}: {warning}" for warning in verdict.warnings)
     except MissingExtraError as error:
         return [f"the schema is checked only when it is registered: {error}"]
     except InvalidSchemaError as error:
@@ -57,7 +57,7 @@ async def _parsed(subject: str, schema: StoredSchema, find: VersionFinder, *, is
     seen: set[str] = set()
 
     async def collect(owner: str, user: StoredSchema) -> None:
-        for reference in (each for each in user.references or () if each.name not in seen):
+        for reference in (reference for reference in user.references or () if reference.name not in seen):
             seen.add(reference.name)
             if len(seen) > MAX_IMPORTS:
                 raise InvalidSchemaError(f"it has more than {MAX_IMPORTS} references")

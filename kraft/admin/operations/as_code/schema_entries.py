@@ -29,7 +29,7 @@ def read_subject(name: str, node: Node) -> Resource:
     values = {}
     if isinstance(node.value, dict):
         fields = node.fields(f"subject {name}", (*CONFIG_DEFAULTS, "versions", *_VERSION_KEYS), _SYNONYMS)
-    for key in (each for each in CONFIG_DEFAULTS if each in fields):
+    for key in (key for key in CONFIG_DEFAULTS if key in fields):
         word = fields[key].text(key)
         with at(fields.pop(key).place):
             values[key] = checked_setting(key, word)
@@ -52,7 +52,7 @@ def _check_history(versions: tuple[ListedVersion, ...]) -> None:
                 f"version {schema.version} follows version {highest}", "Begin with the oldest."
             )
         highest = max(highest, schema.version)
-        if index < len(versions) and any(each.version < 0 for each in schema.references or ()):
+        if index < len(versions) and any(reference.version < 0 for reference in schema.references or ()):
             raise place.mistake(
                 "only the last version may follow the latest of another subject",
                 "Add `version:` to the reference.",
@@ -113,20 +113,20 @@ def _number(fields: dict[str, Node]) -> int:
 def subject_entry(subject: Resource) -> dict[str, object]:
     """The entry that `read_subject` reads."""
     entry: dict[str, object] = {
-        key: each == "true" if key == "normalize" else each for key, each in subject.values.items()
+        key: value == "true" if key == "normalize" else value for key, value in subject.values.items()
     }
     if subject.versions:
         entry["versions"] = [
             {
-                "version": each.version,
-                "format": summary_of(subject.name, each).format,
+                "version": schema.version,
+                "format": summary_of(subject.name, schema).format,
                 **(
-                    {"references": list(map(msgspec.structs.asdict, each.references))}
-                    if each.references
+                    {"references": list(map(msgspec.structs.asdict, schema.references))}
+                    if schema.references
                     else {}
                 ),
-                "schema": indented(each.schema),
+                "schema": indented(schema.schema),
             }
-            for each, _ in subject.versions
+            for schema, _ in subject.versions
         ]
     return entry

@@ -48,17 +48,17 @@ class SchemaPlan(NamedTuple):
 
 async def plan_schemas(target: Target, wanted: Inventory) -> SchemaPlan:
     """Compare and check. An invalid or incompatible schema raises OperationError with its line."""
-    subjects = {each.name: each for each in wanted.of_kind(Kind.SUBJECT)}
+    subjects = {subject.name: subject for subject in wanted.of_kind(Kind.SUBJECT)}
     if Kind.SUBJECT not in wanted.kinds or not (subjects or await target.has_registry()):
         return SchemaPlan([], [], [], [])
     names = await subject_names(target)
     unlisted = [
-        each for each in names if each not in subjects and wanted.answers_for(Resource(Kind.SUBJECT, each))
+        name for name in names if name not in subjects and wanted.answers_for(Resource(Kind.SUBJECT, name))
     ]
     stored = await read_versions(target, sorted({*subjects, *(names if unlisted else ())}))
     planner = _Planner(target, subjects, stored)
     steps = await planner.steps()
-    deletions = [Step(Action.DELETE, Resource(Kind.SUBJECT, each)) for each in _unused(unlisted, stored)]
+    deletions = [Step(Action.DELETE, Resource(Kind.SUBJECT, name)) for name in _unused(unlisted, stored)]
     return SchemaPlan(steps, deletions, list(planner.new.values()), planner.warnings)
 
 
@@ -66,9 +66,9 @@ def _unused(unlisted: Sequence[str], stored: Mapping[str, Sequence[StoredSchema]
     """The unlisted subjects that no remaining subject refers to, each after its users."""
     users: dict[str, set[str]] = {name: set() for name in unlisted}
     for name, versions in stored.items():
-        for used in {referenced_subject(name, each) for one in versions for each in one.references or ()} - {
-            name
-        }:
+        for used in {
+            referenced_subject(name, reference) for one in versions for reference in one.references or ()
+        } - {name}:
             users.get(used, set()).add(name)
     while free := {name for name, others in users.items() if not others}:
         yield from sorted(free)
@@ -88,7 +88,8 @@ def _mistakes_at(place: Place) -> Iterator[None]:
 
 def _identity(subject: str, schema: StoredSchema) -> object:
     references = {
-        (each.name, referenced_subject(subject, each), each.version) for each in schema.references or ()
+        (reference.name, referenced_subject(subject, reference), reference.version)
+        for reference in schema.references or ()
     }
     return schema.schema_type, indented(schema.schema), frozenset(references)
 
@@ -105,14 +106,18 @@ class _Planner:
         self._subjects = subjects
         self._stored = stored
         self._known = {
-            (name, _identity(name, each)): each.version for name in subjects for each in stored[name]
+            (name, _identity(name, version)): version.version for name in subjects for version in stored[name]
         }
         self._numbers: dict[_Entry, int] = {}
         self._changes: dict[str, list[ValueChange]] = {name: [] for name in subjects}
 
     async def steps(self) -> list[Step]:
-        created = {name for name, each in self._subjects.items() if each.versions and not self._stored[name]}
-        await ask_for_each([each for each in self._subjects.values() if each.values], self._compare_config)
+        created = {
+            name for name, subject in self._subjects.items() if subject.versions and not self._stored[name]
+        }
+        await ask_for_each(
+            [subject for subject in self._subjects.values() if subject.values], self._compare_config
+        )
         for name, index in self._order():
             listed = self._subjects[name].versions[index]
             with _mistakes_at(listed.place):
@@ -137,13 +142,13 @@ class _Planner:
         sorter = TopologicalSorter[_Entry]()
         for name, subject in sorted(self._subjects.items()):
             for index, listed in enumerate(subject.versions):
-                needed = (self._needed(name, each) for each in listed.schema.references or ())
+                needed = (self._needed(name, reference) for reference in listed.schema.references or ())
                 sorter.add((name, index), *[(name, index - 1)] if index > 0 else [], *filter(None, needed))
         try:
             return list(sorter.static_order())
         except CycleError as error:
             (name, index), *others = error.args[1]
-            reason = f"the references of {', '.join(sorted({each for each, _ in others}))} form a cycle"
+            reason = f"the references of {', '.join(sorted({entry for entry, _ in others}))} form a cycle"
             raise (
                 self._subjects[name].versions[index].place.mistake(reason, "Refer to an earlier version.")
             ) from None
@@ -152,7 +157,11 @@ class _Planner:
         """The listed version with a label. For -1, the last listed version."""
         versions = self._subjects[subject].versions if subject in self._subjects else ()
         return max(
-            ((subject, index) for index, each in enumerate(versions) if label in (-1, each.schema.version)),
+            (
+                (subject, index)
+                for index, listed in enumerate(versions)
+                if label in (-1, listed.schema.version)
+            ),
             default=None,
         )
 
@@ -160,16 +169,16 @@ class _Planner:
         """The entry to plan first. An unknown number may be that of a new version."""
         subject = referenced_subject(user, reference)
         is_ready = subject == user or any(
-            each.version == reference.version for each in self._stored.get(subject, ())
+            stored.version == reference.version for stored in self._stored.get(subject, ())
         )
         return self._entry(subject, reference.version) or (None if is_ready else self._entry(subject, -1))
 
     async def _version(self, subject: str, number: int) -> StoredSchema:
         if subject not in self._stored:
             self._stored.update(await read_versions(self._target, [subject]))
-        for each in reversed(self._stored[subject]):
-            if number in (-1, each.version):
-                return each
+        for stored in reversed(self._stored[subject]):
+            if number in (-1, stored.version):
+                return stored
         if number > 0 and (
             deleted := await self._target.registry.referenced(SchemaReference("", subject, number))
         ):
@@ -182,17 +191,19 @@ class _Planner:
     async def _number_of(self, name: str, listed: ListedVersion) -> int:
         references = []
         has_new_reference = False
-        for each in listed.schema.references or ():
-            entry = self._entry(subject := referenced_subject(name, each), each.version)
-            number = self._numbers[entry] if entry else (await self._version(subject, each.version)).version
-            references.append(replace(each, version=number))
+        for reference in listed.schema.references or ():
+            entry = self._entry(subject := referenced_subject(name, reference), reference.version)
+            number = (
+                self._numbers[entry] if entry else (await self._version(subject, reference.version)).version
+            )
+            references.append(replace(reference, version=number))
             has_new_reference |= (subject, number) in self.new
         schema = StoredSchema(listed.schema.schema, listed.schema.schema_type, tuple(references) or None)
         if (key := (name, _identity(name, schema))) not in self._known:
             found = None if has_new_reference else await self._target.registry.find(name, schema)
             if found is None:
                 warnings = await self._check(name, schema, has_new_reference=has_new_reference)
-                self.warnings += (f"{listed.place}: subject {name}: {each}" for each in warnings)
+                self.warnings += (f"{listed.place}: subject {name}: {warning}" for warning in warnings)
             self._known[key] = found.version if found else await self._add(name, schema, listed.place)
         return self._known[key]
 
@@ -211,7 +222,7 @@ class _Planner:
     async def _add(self, name: str, schema: StoredSchema, place: Place) -> int:
         earlier = self._stored[name]
         taken = await self._target.registry.versions(name, deleted=True)
-        number = max((0, *taken, *(each.version for each in earlier))) + 1
+        number = max((0, *taken, *(stored.version for stored in earlier))) + 1
         before = compared_text(earlier[-1]) if earlier else None
         self._changes[name].append(ValueChange(f"version {number}", before, compared_text(schema)))
         earlier.append(replace(schema, version=number))

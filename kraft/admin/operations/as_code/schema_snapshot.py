@@ -13,9 +13,13 @@ from kraft.sdk.schemas.api import DEFAULT_CONTEXT, StoredSchema
 
 async def read_versions(target: Target, scopes: Sequence[str]) -> dict[str, list[StoredSchema]]:
     """The versions of each scope, from the oldest. A context or a missing subject has none."""
-    subjects = [each for each in scopes if not is_context(each)]
+    subjects = [scope for scope in scopes if not is_context(scope)]
     numbers = await ask_for_each(subjects, target.registry.versions)
-    places = [(name, number) for name, each in zip(subjects, numbers, strict=True) for number in sorted(each)]
+    places = [
+        (name, number)
+        for name, version_numbers in zip(subjects, numbers, strict=True)
+        for number in sorted(version_numbers)
+    ]
     schemas = await ask_for_each(places, lambda place: target.registry.version(*place))
     found: dict[str, list[StoredSchema]] = {name: [] for name in scopes}
     for (name, _), schema in zip(places, schemas, strict=True):
@@ -29,8 +33,8 @@ async def read_subjects(target: Target, scope: Scope) -> list[Resource]:
     with translated():
         configured = {DEFAULT_CONTEXT, *await target.registry.scopes_with_settings()}
     names = sorted(configured.union(await subject_names(target)))
-    names = [each for each in names if scope.covers(Resource(Kind.SUBJECT, each))]
-    asked = [each for each in names if each in configured]
+    names = [name for name in names if scope.covers(Resource(Kind.SUBJECT, name))]
+    asked = [name for name in names if name in configured]
     found = await ask_for_each(asked, lambda name: read_config(target, name, inherited=False))
     configs = dict(zip(asked, found, strict=True))
     if configs.get(DEFAULT_CONTEXT, {}).items() <= CONFIG_DEFAULTS.items():

@@ -67,15 +67,17 @@ async def take_snapshot(
         except OperationError as error:
             return error
         gaps.extend(found.gaps)
-        return [Resource(kind, each.name, _own_values(each, found.scope)) for each in found.resources]
+        return [
+            Resource(kind, resource.name, _own_values(resource, found.scope)) for resource in found.resources
+        ]
 
     inventory = Inventory()
     unsupported = {}
-    ordered = [each for each in Kind if each in kinds]
+    ordered = [known_kind for known_kind in Kind if known_kind in kinds]
     for kind, found in zip(ordered, await asyncio.gather(*map(read, ordered)), strict=True):
         if isinstance(found, list):
             inventory.kinds.add(kind)
-            inventory.resources.update((each.key, each) for each in found)
+            inventory.resources.update((resource.key, resource) for resource in found)
         elif found.kind is FailureKind.UNSUPPORTED:
             unsupported[kind] = found
         else:
@@ -84,25 +86,30 @@ async def take_snapshot(
 
 
 def _own_values(resource: ResourceConfigs, scope: ConfigScope) -> dict[str, str]:
-    own = (each for each in resource.configs if each.source == scope)
-    return {each.key: HIDDEN if each.value is None else each.value for each in own}
+    own = (config for config in resource.configs if config.source == scope)
+    return {config.key: HIDDEN if config.value is None else config.value for config in own}
 
 
 async def _topics(target: Target, needs_configs: Callable[[str], bool]) -> list[Resource]:
-    topics = [each for each in await fetch_topics(target) if not is_internal(each)]
-    names = [each.name for each in topics if needs_configs(each.name)]
+    topics = [listed for listed in await fetch_topics(target) if not is_internal(listed)]
+    names = [listed.name for listed in topics if needs_configs(listed.name)]
     configs = await _topic_configs(target, names)
     if missing := set(names).difference(configs):
         found = await topic_values(target, sorted(missing), ())
-        configs |= {each.name: _own_values(each, ConfigScope.TOPIC) for each in found.resources}
+        configs |= {
+            described.name: _own_values(described, ConfigScope.TOPIC) for described in found.resources
+        }
         missing.difference_update(configs)
         if found.gaps:  # raises the error, with its kind and its next step
             await describe_configs(target, ConfigScope.TOPIC, sorted(missing))
-        topics = [each for each in topics if each.name not in missing]
+        topics = [listed for listed in topics if listed.name not in missing]
     moving = await _replicas_after_moves(target, topics)
 
     def resource(topic: CachedTopic) -> Resource:
-        factors = (moving.get((topic.name, each.index), len(each.replicas)) for each in topic.partitions)
+        factors = (
+            moving.get((topic.name, partition.index), len(partition.replicas))
+            for partition in topic.partitions
+        )
         counts = {PARTITIONS: str(len(topic.partitions)), REPLICATION_FACTOR: str(min(factors, default=0))}
         return Resource(Kind.TOPIC, topic.name, counts | configs.get(topic.name, {}))
 
@@ -130,19 +137,21 @@ async def _topic_configs(target: Target, names: Sequence[str]) -> dict[str, dict
 
 async def _replicas_after_moves(target: Target, topics: Sequence[CachedTopic]) -> dict[PartitionKey, int]:
     """The replication factor of each moving partition, whose metadata list old and new replicas."""
-    if any(len(each.isr) < len(each.replicas) for topic in topics for each in topic.partitions):
+    if any(
+        len(partition.isr) < len(partition.replicas) for topic in topics for partition in topic.partitions
+    ):
         with suppress(OperationError):
-            return {each.key: len(each.after) for each in await ongoing_moves(target)}
+            return {move.key: len(move.after) for move in await ongoing_moves(target)}
     return {}
 
 
 async def _access(target: Target, kind: Kind) -> list[Resource]:
     if kind is Kind.ACL:
-        return [Resource(kind, each) for each in await list_acls(target)]
+        return [Resource(kind, acl) for acl in await list_acls(target)]
     if kind is Kind.QUOTA:
         return [
-            Resource(kind, each.entity, {key: number_text(limit) for key, limit in each.limits.items()})
-            for each in await list_quotas(target)
+            Resource(kind, quotas.entity, {key: number_text(limit) for key, limit in quotas.limits.items()})
+            for quotas in await list_quotas(target)
         ]
     users: dict[str, dict[str, str]] = {}
     for credential in await list_credentials(target):

@@ -40,7 +40,7 @@ class Node(msgspec.Struct, frozen=True):
 
     def texts(self, what: str) -> list[str]:
         """The scalars of a list, or the single scalar."""
-        return [each.text(what) for each in self.items()]
+        return [item.text(what) for item in self.items()]
 
     def entries(self, what: str) -> dict[str, Node]:
         """The entries of a mapping, which may be left empty."""
@@ -141,7 +141,7 @@ class _Builder:
         self._count = 0
 
     def documents(self) -> list[Node]:
-        return [self._node(each, 0) for each in self._events if isinstance(each, yaml.NodeEvent)]
+        return [self._node(event, 0) for event in self._events if isinstance(event, yaml.NodeEvent)]
 
     def _children(self, depth: int) -> Iterator[Node]:
         while isinstance(event := next(self._events), yaml.NodeEvent):

@@ -70,7 +70,7 @@ async def set_drain(target: Target, choice: DrainChoice) -> None:
 def node_of(status: AutopilotStatus, node_id: int) -> PilotedNode:
     """A node of the status. A broker that is unregistered and empty is no longer listed."""
     gone = PilotedNode(node_id, "drained", "none", None, 0, 0, 0, None)
-    return next((each for each in status.nodes if each.node_id == node_id), gone)
+    return next((node for node in status.nodes if node.node_id == node_id), gone)
 
 
 async def follow_drain(
@@ -96,8 +96,8 @@ async def follow_drain(
 def _why_stuck(status: AutopilotStatus, broker_id: int) -> str | None:
     if status.is_paused:
         return "The autopilot is paused. Run `kraft autopilot resume`."
-    if any(broker_id in each.before for each in (*status.running, *status.planned)):
+    if any(broker_id in move.before for move in (*status.running, *status.planned)):
         return None
-    obstacles = [each.text for each in status.obstacles if each.node_id == broker_id]
+    obstacles = [obstacle.text for obstacle in status.obstacles if obstacle.node_id == broker_id]
     is_held = status.state == "waiting" and not status.waits and not status.obstacles
     return " ".join(obstacles) or (status.summary if is_held else None)

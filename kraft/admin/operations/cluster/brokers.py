@@ -40,7 +40,7 @@ async def describe_broker(target: Target, broker_id: int) -> BrokerDetail:
         (described,) = (await describe_configs(target, ConfigScope.BROKER, [str(broker_id)])).resources
     except OperationError as error:
         return BrokerDetail(node, gaps=(error.reason,), are_listed=are_listed)
-    configs = tuple(each for each in described.configs if not each.is_default)
+    configs = tuple(config for config in described.configs if not config.is_default)
     return BrokerDetail(node, directories, configs, are_listed=are_listed)
 
 
@@ -86,9 +86,9 @@ async def apply_unregistration(target: Target, node: NodeOverview) -> None:
         ApiKey.DESCRIBE_CLUSTER,
         DescribeClusterRequest(include_fenced_brokers=True),
         DescribeClusterResponse,
-        lambda got: all(each.broker_id != node.node_id for each in got.brokers),
+        lambda got: all(broker.broker_id != node.node_id for broker in got.brokers),
     )
 
 
 def _find(overview: ClusterOverview, broker_id: int) -> NodeOverview | None:
-    return next((each for each in overview.brokers if each.node_id == broker_id), None)
+    return next((broker for broker in overview.brokers if broker.node_id == broker_id), None)

@@ -36,7 +36,7 @@ async def read_certificate(target: Target, broker: int) -> BrokerCertificate | N
     except ValueError, x509.InvalidVersion:
         raise ConnectionError(f"the certificate of broker {broker} is malformed") from None
     expires_ms = int(certificate.not_valid_after_utc.timestamp() * 1000)
-    issuer = sorted(str(each.value) for each in certificate.issuer)
+    issuer = sorted(str(attribute.value) for attribute in certificate.issuer)
     return BrokerCertificate(broker, subject, expires_ms, _end_of(issuer, cluster.options.security.tls))
 
 
@@ -44,8 +44,8 @@ def _end_of(issuer: list[str], context: ssl.SSLContext) -> int | None:
     """The latest end of the trusted authorities whose names have the sorted parts `issuer`."""
     trusted: list[dict[str, Any]] = context.get_ca_certs()
     ends = (
-        ssl.cert_time_to_seconds(each["notAfter"]) * 1000
-        for each in trusted
-        if sorted(value for part in each["subject"] for _, value in part) == issuer
+        ssl.cert_time_to_seconds(authority["notAfter"]) * 1000
+        for authority in trusted
+        if sorted(value for part in authority["subject"] for _, value in part) == issuer
     )
     return max(ends, default=None)

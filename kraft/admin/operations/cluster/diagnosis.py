@@ -55,7 +55,7 @@ def diagnose(survey: Survey) -> list[Symptom]:
 
 def is_down(quorum: Quorum, voter: Voter) -> bool:
     """Whether a controller has stopped responding. Compares only times of the active controller's clock."""
-    now = max(each.last_fetch_ms for each in quorum.voters)
+    now = max(member.last_fetch_ms for member in quorum.voters)
     return now - voter.last_fetch_ms >= SILENT_MS
 
 
@@ -73,18 +73,18 @@ def lagging_replicas(survey: Survey, partition: Partition) -> tuple[int, ...]:
     remove a dead replica from the ISR.
     """
     lost = survey.unreachable if survey.lacks_quorum else ()
-    return tuple(each for each in partition.replicas if each not in partition.isr or each in lost)
+    return tuple(replica for replica in partition.replicas if replica not in partition.isr or replica in lost)
 
 
 def ailing(survey: Survey) -> list[tuple[str, Partition]]:
     """Partitions that lack a reachable leader, or have a lagging replica."""
     silent = survey.unreachable
     return [
-        (topic, each)
-        for topic, each in survey.partitions()
-        if each.leader < 0
-        or each.leader in silent
-        or ((silent or each.isr != each.replicas) and lagging_replicas(survey, each))
+        (topic, partition)
+        for topic, partition in survey.partitions()
+        if partition.leader < 0
+        or partition.leader in silent
+        or ((silent or partition.isr != partition.replicas) and lagging_replicas(survey, partition))
     ]
 
 
@@ -96,14 +96,14 @@ def unfollowed_leaders(partitions: Iterable[Partition], live: Collection[int]) -
     behind: dict[int, set[int]] = {}
     followed = set[int]()
     following = set[int]()
-    for each in partitions:
-        if each.leader in live:
-            if len(each.isr) > 1:
-                followed.add(each.leader)
-                following.update(node for node in each.isr if node != each.leader)
+    for partition in partitions:
+        if partition.leader in live:
+            if len(partition.isr) > 1:
+                followed.add(partition.leader)
+                following.update(node for node in partition.isr if node != partition.leader)
             else:
-                behind.setdefault(each.leader, set()).update(
-                    set(each.replicas).intersection(live) - {each.leader}
+                behind.setdefault(partition.leader, set()).update(
+                    set(partition.replicas).intersection(live) - {partition.leader}
                 )
     return {
         leader: sorted(followers)
@@ -197,8 +197,8 @@ def _of_brokers(survey: Survey) -> Iterator[Symptom]:
         # A reason that is a whole sentence has its own remedy.
         text = reason if reason.endswith(".") else f"{reason}. {_REMEDIES[state]}"
         if len(alike) > MAX_NAMED_APART:
-            named = named_brokers(each.node_id for each in alike)
-            where = shared_rack(each.rack for each in alike)
+            named = named_brokers(member.node_id for member in alike)
+            where = shared_rack(member.rack for member in alike)
             yield Symptom(Health.DEGRADED, f"{named}{where} are {state}. Broker {broker.node_id}: {text}")
         else:
             yield Symptom(Health.DEGRADED, f"broker {broker.node_id} is {state}: {text}")
@@ -209,13 +209,17 @@ def _of_partitions(survey: Survey) -> Iterator[Symptom]:
         advice = "" if survey.disconnected else " `kraft cluster --timeout 30s` waits longer."
         yield Symptom(Health.DEGRADED, f"cannot list the partitions: {survey.topics.reason}.{advice}")
     live = [
-        each.node_id for each in survey.brokers if not each.fenced and each.node_id not in survey.disconnected
+        broker.node_id
+        for broker in survey.brokers
+        if not broker.fenced and broker.node_id not in survey.disconnected
     ]
-    for leader, followers in unfollowed_leaders((each for _, each in survey.partitions()), live).items():
+    for leader, followers in unfollowed_leaders(
+        (partition for _, partition in survey.partitions()), live
+    ).items():
         yield Symptom(Health.DEGRADED, unfollowed_advice(leader, followers))
-    found = [(shortage(survey, topic, each), each) for topic, each in ailing(survey)]
+    found = [(shortage(survey, topic, partition), partition) for topic, partition in ailing(survey)]
     counts = Counter(kind for kind, _ in found)
-    short = sum(each.leader < 0 or bool(lagging_replicas(survey, each)) for _, each in found)
+    short = sum(partition.leader < 0 or bool(lagging_replicas(survey, partition)) for _, partition in found)
     for kind in CONSEQUENCES:
         if counts[kind]:
             health = Health.DEGRADED if kind == "under-replicated" else Health.UNAVAILABLE

@@ -50,7 +50,7 @@ class ElectionPlan(msgspec.Struct, frozen=True):
     @property
     def possible(self) -> list[PlannedElection]:
         """The elections without an obstacle."""
-        return [each for each in self.elections if each.obstacle is None]
+        return [election for election in self.elections if election.obstacle is None]
 
 
 def restart_empty_advice(broker: int | str) -> str:
@@ -78,7 +78,7 @@ async def plan_elections(
         for topic in described
         for key in select_partitions(topic, partitions)
     )
-    return ElectionPlan(unclean, tuple(each for each in elections if each is not None))
+    return ElectionPlan(unclean, tuple(election for election in elections if election is not None))
 
 
 async def _missing_copies(target: Target) -> dict[PartitionKey, list[int]]:
@@ -106,7 +106,7 @@ async def missing_disk_warnings(target: Target, elections: Sequence[PlannedElect
 
 async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
     """Hold the possible elections. The result has the actual leaders, and each refusal as an obstacle."""
-    before = {(each.topic, each.partition): each.before for each in plan.possible}
+    before = {(planned.topic, planned.partition): planned.before for planned in plan.possible}
     refused: dict[PartitionKey, str] = {}
     for keys in decision_batches(list(before)):
         refused |= await _elect(target, keys, unclean=plan.unclean)
@@ -123,7 +123,10 @@ async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
 
 async def _elect(target: Target, keys: Sequence[PartitionKey], *, unclean: bool) -> dict[PartitionKey, str]:
     """Request the elections. Returns the reason for each refusal."""
-    listed = [ElectLeadersRequest.TopicPartitions(*each) for each in indexes_by_topic(keys).items()]
+    listed = [
+        ElectLeadersRequest.TopicPartitions(*topic_indexes)
+        for topic_indexes in indexes_by_topic(keys).items()
+    ]
     request = ElectLeadersRequest(int(unclean), listed, timeout_ms(target))
     response = await ask_controller(
         target,
@@ -135,10 +138,10 @@ async def _elect(target: Target, keys: Sequence[PartitionKey], *, unclean: bool)
     )
     check(response.error_code, needs="ALTER")
     return {
-        (topic.topic, each.partition_id): refusal(each.error_code, each.error_message).reason
+        (topic.topic, result.partition_id): refusal(result.error_code, result.error_message).reason
         for topic in response.replica_election_results
-        for each in topic.partition_result
-        if each.error_code not in (ErrorCode.NONE, ErrorCode.ELECTION_NOT_NEEDED)
+        for result in topic.partition_result
+        if result.error_code not in (ErrorCode.NONE, ErrorCode.ELECTION_NOT_NEEDED)
     }
 
 

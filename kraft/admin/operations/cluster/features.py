@@ -63,20 +63,21 @@ async def _ask_brokers(target: Target) -> tuple[Mapping[int, BrokerVersions], tu
 
 def feature_list(responses: Mapping[int, BrokerVersions], gaps: tuple[str, ...] = ()) -> FeatureList:
     """Combine the responses of brokers."""
-    levels = {name: level for each in responses.values() for name, level in each.features}
+    levels = {name: level for response in responses.values() for name, level in response.features}
     ranges = [
-        {name: (low, high) for name, low, high in each.supported_features} for each in responses.values()
+        {name: (low, high) for name, low, high in response.supported_features}
+        for response in responses.values()
     ]
     features = []
     for name in sorted(set(levels).union(*ranges)):
-        lows, highs = zip(*(each.get(name, (0, 0)) for each in ranges), strict=True)
+        lows, highs = zip(*(broker_ranges.get(name, (0, 0)) for broker_ranges in ranges), strict=True)
         features.append(ClusterFeature(name, levels.get(name, 0), max(lows), min(highs)))
     # Configuration can switch whole APIs off, so only the APIs of all brokers are compared.
-    served = [{key for key, _, _ in each.versions} for each in responses.values()]
+    served = [{key for key, _, _ in response.versions} for response in responses.values()]
     releases: dict[object, list[int]] = {}
-    for broker_id, each in responses.items():
-        versions = frozenset(api for api in each.versions if all(api[0] in keys for keys in served))
-        releases.setdefault((versions, frozenset(each.supported_features)), []).append(broker_id)
+    for broker_id, response in responses.items():
+        versions = frozenset(api for api in response.versions if all(api[0] in keys for keys in served))
+        releases.setdefault((versions, frozenset(response.supported_features)), []).append(broker_id)
     return FeatureList(tuple(features), tuple(map(tuple, releases.values())), gaps)
 
 
@@ -84,7 +85,7 @@ async def plan_feature_change(
     target: Target, name: str, level: int | None, upgrade_type: UpgradeType
 ) -> FeaturePlan:
     """Preview a new level; None is the highest supported level."""
-    known = {each.name: each for each in await _highest_upgrades(target)}
+    known = {upgrade.name: upgrade for upgrade in await _highest_upgrades(target)}
     if name not in known:
         raise not_found("feature", name, known)
     plan = FeaturePlan(name, known[name].before, known[name].after if level is None else level, upgrade_type)
@@ -95,7 +96,7 @@ async def plan_feature_change(
 
 async def plan_upgrade(target: Target) -> tuple[FeaturePlan, ...]:
     """Preview the highest level of each feature that is below that level."""
-    plans = tuple(each for each in await _highest_upgrades(target) if each.before < each.after)
+    plans = tuple(upgrade for upgrade in await _highest_upgrades(target) if upgrade.before < upgrade.after)
     if plans:
         await _update(target, plans, validate_only=True)
     return tuple([await _with_rising_topics(target, plan) for plan in plans])
@@ -110,15 +111,15 @@ async def _with_rising_topics(target: Target, plan: FeaturePlan) -> FeaturePlan:
 async def _highest_upgrades(target: Target) -> list[FeaturePlan]:
     """Each feature up to the highest level of any broker, so that the controller names the older brokers."""
     responses, _ = await _ask_brokers(target)
-    ranges = [feature for each in responses.values() for feature in each.supported_features]
+    ranges = [feature for response in responses.values() for feature in response.supported_features]
     return [
         FeaturePlan(
-            each.name,
-            each.level,
-            max([each.level, *(high for name, _, high in ranges if name == each.name)]),
+            feature.name,
+            feature.level,
+            max([feature.level, *(high for name, _, high in ranges if name == feature.name)]),
             UpgradeType.UPGRADE,
         )
-        for each in feature_list(responses).features
+        for feature in feature_list(responses).features
     ]
 
 
@@ -128,13 +129,13 @@ async def apply_feature_change(target: Target, *plans: FeaturePlan) -> None:
     await wait_until_visible(
         target,
         *_VERSIONS,
-        lambda shown: all(dict(shown.features).get(each.name, 0) == each.after for each in plans),
+        lambda shown: all(dict(shown.features).get(plan.name, 0) == plan.after for plan in plans),
     )
 
 
 async def _update(target: Target, plans: Sequence[FeaturePlan], *, validate_only: bool) -> None:
     make = UpdateFeaturesRequest.FeatureUpdateKey
-    updates = [make(each.name, each.after, upgrade_type=each.upgrade_type) for each in plans]
+    updates = [make(plan.name, plan.after, upgrade_type=plan.upgrade_type) for plan in plans]
     request = UpdateFeaturesRequest(timeout_ms(target), updates, validate_only)
     response = await ask_controller(
         target,
@@ -146,5 +147,5 @@ async def _update(target: Target, plans: Sequence[FeaturePlan], *, validate_only
     )
     reason = (response.error_message or "").removeprefix(_PREFACE)
     check(response.error_code, reason, "See `kraft features list`.", needs="ALTER")
-    for each in response.results:
-        check(each.error_code, each.error_message, "See `kraft features list`.")
+    for result in response.results:
+        check(result.error_code, result.error_message, "See `kraft features list`.")

@@ -15,6 +15,8 @@ async def describe_loads(target: Target, brokers: Iterable[int]) -> BrokerRespon
     """
     asked = await ask_knowing_brokers(target, brokers, DESCRIBE_LOAD)
     failures = {
-        broker: each for broker, each in asked.failures.items() if each.kind is not FailureKind.DENIED
+        broker: failure
+        for broker, failure in asked.failures.items()
+        if failure.kind is not FailureKind.DENIED
     }
     return BrokerResponses(asked.responses, failures)

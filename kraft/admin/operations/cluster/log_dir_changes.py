@@ -72,24 +72,28 @@ async def plan_directory_moves(
         homes = [_usable(_named(directories, destination))]
     else:
         source = _named(directories, choice.source or "")
-        usable = (each for each in directories if not (each.error or each.is_cordoned or each.is_full))
-        homes = [each for each in usable if each is not source]
+        usable = (
+            directory
+            for directory in directories
+            if not (directory.error or directory.is_cordoned or directory.is_full)
+        )
+        homes = [directory for directory in usable if directory is not source]
     if not homes:
         raise OperationError(
             FailureKind.CONFLICT,
             f"broker {broker} has no other directory that accepts replicas",
             "Add one to log.dirs, or move the replicas to other brokers with `kraft reassign`.",
         )
-    added = dict.fromkeys((each.path for each in homes), 0)
+    added = dict.fromkeys((candidate.path for candidate in homes), 0)
     moves = []
     for replica, path in sorted(chosen, key=lambda pair: -pair[0].size):
         if path not in added:
-            home = max(homes, key=lambda each: _room(each) - added[each.path]).path
+            home = max(homes, key=lambda candidate: _room(candidate) - added[candidate.path]).path
             added[home] += max(1, replica.size)
             moves.append(DirectoryMove(replica.topic, replica.partition, replica.size, path, home))
-    for each in homes:
-        if each.free is not None and (needed := added[each.path]) > (room := _room(each)):
-            reason = f"{each.path} has room for {format_size(room)}, and would get {format_size(needed)}"
+    for candidate in homes:
+        if candidate.free is not None and (needed := added[candidate.path]) > (room := _room(candidate)):
+            reason = f"{candidate.path} has room for {format_size(room)}, and would get {format_size(needed)}"
             raise OperationError(FailureKind.CONFLICT, reason, "Move fewer replicas, or free some space.")
     return DirectoryMoves(broker, tuple(moves))
 
@@ -101,16 +105,18 @@ async def plan_homes(target: Target, homes: ReplicaHomes) -> list[DirectoryMoves
         directories = (await list_log_dirs(target, [broker])).directories
         home = _named(directories, path)
         wanted = set(keys)
-        wanted -= {(each.topic, each.partition) for each in home.replicas if not each.is_future}
+        wanted -= {(replica.topic, replica.partition) for replica in home.replicas if not replica.is_future}
         if wanted:
             _usable(home)
         moves.setdefault(broker, []).extend(
-            DirectoryMove(each.topic, each.partition, each.size, source.path, home.path)
+            DirectoryMove(replica.topic, replica.partition, replica.size, source.path, home.path)
             for source in directories
-            for each in source.replicas
-            if (each.topic, each.partition) in wanted and not each.is_future
+            for replica in source.replicas
+            if (replica.topic, replica.partition) in wanted and not replica.is_future
         )
-    return [DirectoryMoves(broker, tuple(each)) for broker, each in moves.items() if each]
+    return [
+        DirectoryMoves(broker, tuple(broker_moves)) for broker, broker_moves in moves.items() if broker_moves
+    ]
 
 
 def _room(directory: BrokerDirectory) -> int:
@@ -122,9 +128,9 @@ async def plan_cancellation(target: Target, broker: int, choice: ReplicaChoice) 
     directories, chosen = await _chosen(target, broker, choice)
     moving = _futures(directories)
     moves = (
-        DirectoryMove(each.topic, each.partition, each.size, path, path)
-        for each, path in chosen
-        if (each.topic, each.partition) in moving
+        DirectoryMove(replica.topic, replica.partition, replica.size, path, path)
+        for replica, path in chosen
+        if (replica.topic, replica.partition) in moving
     )
     return DirectoryMoves(broker, tuple(moves))
 
@@ -147,21 +153,21 @@ async def _chosen(
             "Repair or replace the disk, and restart the broker.",
         )
     return directories, [
-        (each, home.path)
+        (replica, home.path)
         for home in sources
-        for each in home.replicas
-        if not each.is_future and (not choice.partitions or each.partition in choice.partitions)
+        for replica in home.replicas
+        if not replica.is_future and (not choice.partitions or replica.partition in choice.partitions)
     ]
 
 
 def _named(directories: Sequence[BrokerDirectory], path: str) -> BrokerDirectory:
-    for each in directories:
-        if each.path.rstrip("/") == path.rstrip("/"):
-            return each
+    for directory in directories:
+        if directory.path.rstrip("/") == path.rstrip("/"):
+            return directory
     raise OperationError(
         FailureKind.NOT_FOUND,
         f"broker {directories[0].broker} has no log directory {path!r}",
-        f"Choose from {', '.join(each.path for each in directories)}.",
+        f"Choose from {', '.join(directory.path for directory in directories)}.",
     )
 
 
@@ -180,8 +186,8 @@ def _usable(directory: BrokerDirectory) -> BrokerDirectory:
 
 def _futures(directories: Sequence[BrokerDirectory]) -> dict[tuple[str, int], int]:
     """The copied bytes of each running move."""
-    replicas = (each for home in directories for each in home.replicas)
-    return {(each.topic, each.partition): each.size for each in replicas if each.is_future}
+    replicas = (replica for home in directories for replica in home.replicas)
+    return {(replica.topic, replica.partition): replica.size for replica in replicas if replica.is_future}
 
 
 async def start_directory_moves(target: Target, plan: DirectoryMoves) -> None:
@@ -199,11 +205,11 @@ async def start_directory_moves(target: Target, plan: DirectoryMoves) -> None:
     key = ApiKey.ALTER_REPLICA_LOG_DIRS
     response = await ask_broker(target, plan.broker, key, request, AlterReplicaLogDirsResponse)
     for topic in response.results:
-        for each in topic.partitions:
-            if each.error_code:
-                reason, advice = _REFUSALS.get(each.error_code, ("the broker refused the move", ""))
-                name = f"{topic.topic_name}-{each.partition_index}"
-                raise refusal(each.error_code, f"{name}: {reason}", advice, needs="ALTER")
+        for partition in topic.partitions:
+            if partition.error_code:
+                reason, advice = _REFUSALS.get(partition.error_code, ("the broker refused the move", ""))
+                name = f"{topic.topic_name}-{partition.partition_index}"
+                raise refusal(partition.error_code, f"{name}: {reason}", advice, needs="ALTER")
 
 
 async def follow_directory_moves(target: Target, plan: DirectoryMoves) -> AsyncIterator[int]:
@@ -212,14 +218,16 @@ async def follow_directory_moves(target: Target, plan: DirectoryMoves) -> AsyncI
     while True:
         directories = (await list_log_dirs(target, [plan.broker])).directories
         moving = _futures(directories)
-        if not any((each.topic, each.partition) in moving for each in plan.moves):
+        if not any((move.topic, move.partition) in moving for move in plan.moves):
             break
-        yield sum(min(each.size, moving.get((each.topic, each.partition), each.size)) for each in plan.moves)
+        yield sum(min(move.size, moving.get((move.topic, move.partition), move.size)) for move in plan.moves)
         await asyncio.sleep(pause)
         pause = min(2 * pause, _LONGEST_PAUSE)
-    homes = {(each.topic, each.partition): home.path for home in directories for each in home.replicas}
-    if missed := [each for each in plan.moves if homes.get((each.topic, each.partition)) != each.target]:
-        names = ", ".join(f"{each.topic}-{each.partition}" for each in missed[:5])
+    homes = {
+        (replica.topic, replica.partition): home.path for home in directories for replica in home.replicas
+    }
+    if missed := [move for move in plan.moves if homes.get((move.topic, move.partition)) != move.target]:
+        names = ", ".join(f"{move.topic}-{move.partition}" for move in missed[:5])
         raise OperationError(
             FailureKind.CONFLICT,
             f"{len(missed)} of {len(plan.moves)} moves were abandoned or cancelled: {names}",
@@ -242,7 +250,7 @@ async def chosen_paths(target: Target, broker: int, paths: Collection[str]) -> l
 
 
 def _paths(directories: Sequence[BrokerDirectory], paths: Collection[str]) -> set[str]:
-    known = {each.path for each in directories}
+    known = {directory.path for directory in directories}
     return {_named(directories, path).path for path in matching("log directory", paths, known)} or known
 
 
@@ -254,7 +262,7 @@ async def change_cordons(
     named = _paths(directories, paths)
     before = await _cordoned(target, broker)
     wanted = before | named if cordon else before - named
-    working = {each.path for each in directories if not each.error}
+    working = {directory.path for directory in directories if not directory.error}
 
     async def store(value: str | None) -> bool:
         await alter_configs(target, ConfigScope.BROKER, {str(broker): {CORDONS: value}})
@@ -276,4 +284,4 @@ async def _cordoned(target: Target, broker: int) -> set[str]:
         target, broker, ApiKey.DESCRIBE_LOG_DIRS, request, DescribeLogDirsResponse, since=5
     )
     check(response.error_code, needs="DESCRIBE")
-    return {each.log_dir for each in response.results if each.is_cordoned}
+    return {result.log_dir for result in response.results if result.is_cordoned}

@@ -77,11 +77,15 @@ async def list_log_dirs(
             )
     chosen = sorted(set(brokers or asked.responses))
     told = await ask_knowing_brokers(target, chosen, DESCRIBE_SPACE)  # reserves, damage and stray logs
-    spaces = {(broker, it.path): it for broker, reply in told.responses.items() for it in reply.directories}
+    spaces = {
+        (broker, directory.path): directory
+        for broker, reply in told.responses.items()
+        for directory in reply.directories
+    }
     directories = tuple(
-        _with_space(_directory(broker, each), spaces.get((broker, each.log_dir)))
+        _with_space(_directory(broker, result), spaces.get((broker, result.log_dir)))
         for broker in chosen
-        for each in asked.responses[broker].results
+        for result in asked.responses[broker].results
     )
     waiting = tuple(partition for reply in told.responses.values() for partition in reply.waiting)
     return DirectoryList(directories, told.gaps if brokers else asked.gaps + told.gaps, waiting)
@@ -104,17 +108,19 @@ def _with_space(directory: BrokerDirectory, space: DirectorySpace | None) -> Bro
 
 def _directory(broker: int, result: DescribeLogDirsResponse.DescribeLogDirsResult) -> BrokerDirectory:
     replicas = [
-        StoredReplica(topic.name, each.partition_index, each.partition_size, each.is_future_key)
+        StoredReplica(
+            topic.name, partition.partition_index, partition.partition_size, partition.is_future_key
+        )
         for topic in result.topics
-        for each in topic.partitions
+        for partition in topic.partitions
     ]
     return BrokerDirectory(
         broker,
         result.log_dir,
-        sum(each.size for each in replicas),
+        sum(replica.size for replica in replicas),
         result.total_bytes if result.total_bytes >= 0 else None,
         result.usable_bytes if result.usable_bytes >= 0 else None,
         refusal(result.error_code, "offline").reason if result.error_code else None,
-        tuple(sorted(replicas, key=lambda each: (-each.size, each.topic, each.partition))),
+        tuple(sorted(replicas, key=lambda replica: (-replica.size, replica.topic, replica.partition))),
         is_cordoned=result.is_cordoned,
     )

@@ -12,10 +12,10 @@ async def shared_machines(target: Target) -> dict[int, int]:
         return {}
     request = DescribeClusterRequest(include_node_versions=True)
     response = await ask_any(target, ApiKey.DESCRIBE_CLUSTER, request, DescribeClusterResponse)
-    return {each.broker_id: each.machine for each in response.shared_machines}
+    return {broker.broker_id: broker.machine for broker in response.shared_machines}
 
 
 async def most_replicas(target: Target) -> int:
     """The highest replication factor that the live brokers allow. Raises OperationError."""
     machines = await shared_machines(target)
-    return len({machines.get(each, each) for each in target.cluster.brokers})
+    return len({machines.get(broker, broker) for broker in target.cluster.brokers})

@@ -106,12 +106,12 @@ class ClusterOverview(msgspec.Struct, frozen=True):
     @property
     def brokers(self) -> list[NodeOverview]:
         """The nodes with the broker role."""
-        return [each for each in self.nodes if "broker" in each.roles]
+        return [node for node in self.nodes if "broker" in node.roles]
 
 
 def count_machines(nodes: Iterable[NodeOverview]) -> int:
     """The highest replication factor that these brokers allow."""
-    return len({each.node_id if each.machine is None else each.machine for each in nodes})
+    return len({node.node_id if node.machine is None else node.machine for node in nodes})
 
 
 async def describe_cluster(target: Target, timeout: float | None = None) -> ClusterOverview:
@@ -123,14 +123,14 @@ async def describe_cluster(target: Target, timeout: float | None = None) -> Clus
 
 def with_marks(overview: ClusterOverview, marks: NodeMarks) -> ClusterOverview:
     """Add the drains, the full disks and the backup, in place of earlier marks. A full disk is a symptom."""
-    drains = {each.node_id: each.state for each in marks.piloted if each.state in ("draining", "drained")}
+    drains = {node.node_id: node.state for node in marks.piloted if node.state in ("draining", "drained")}
     nodes = tuple(
-        replace(each, drain=drains.get(each.node_id), full_disks=marks.full_disks.get(each.node_id, 0))
-        for each in overview.nodes
+        replace(node, drain=drains.get(node.node_id), full_disks=marks.full_disks.get(node.node_id, 0))
+        for node in overview.nodes
     )
     earlier = _of_full_disks(overview.nodes)
-    symptoms = (*(each for each in overview.symptoms if each not in earlier), *_of_full_disks(nodes))
-    restoring = sum(each.is_restoring for each in marks.backup.topics)
+    symptoms = (*(symptom for symptom in overview.symptoms if symptom not in earlier), *_of_full_disks(nodes))
+    restoring = sum(topic.is_restoring for topic in marks.backup.topics)
     marked = replace(overview, nodes=nodes, backup=summary_of(marks.backup), restoring_topics=restoring)
     marked = replace(marked, gaps=marks.gaps, backup_ended=marks.backup.ended is not None)
     return _with_symptoms(marked, symptoms)
@@ -140,17 +140,17 @@ def _of_full_disks(nodes: Sequence[NodeOverview]) -> list[Symptom]:
     return [
         Symptom(
             Health.UNAVAILABLE,
-            f"broker {each.node_id} has {counted(each.full_disks, 'full disk')}: records are refused there. "
+            f"broker {node.node_id} has {counted(node.full_disks, 'full disk')}: records are refused there. "
             "Delete or truncate topics, or add space.",
         )
-        for each in nodes
-        if each.full_disks
+        for node in nodes
+        if node.full_disks
     ]
 
 
 def _with_symptoms(overview: ClusterOverview, symptoms: Sequence[Symptom]) -> ClusterOverview:
     """The worst symptom decides the health."""
-    health = max((each.health for each in symptoms), key=list(Health).index, default=Health.HEALTHY)
+    health = max((symptom.health for symptom in symptoms), key=list(Health).index, default=Health.HEALTHY)
     is_partial = health is Health.UNAVAILABLE and overview.offline < (overview.partitions or 0)
     text = ("partly " if is_partial else "") + health.value
     return replace(overview, health=health, symptoms=tuple(symptoms), health_text=text)
@@ -158,7 +158,9 @@ def _with_symptoms(overview: ClusterOverview, symptoms: Sequence[Symptom]) -> Cl
 
 def worst_first(lagging: Iterable[LaggingPartition]) -> list[LaggingPartition]:
     """Offline partitions, then the users' partitions with the fewest in-sync replicas."""
-    return sorted(lagging, key=lambda each: (each.state != "offline", each.internal, len(each.isr)))
+    return sorted(
+        lagging, key=lambda partition: (partition.state != "offline", partition.internal, len(partition.isr))
+    )
 
 
 def node_state_text(node: NodeOverview) -> str:
@@ -170,24 +172,26 @@ def node_state_text(node: NodeOverview) -> str:
 def overview_of(survey: Survey) -> ClusterOverview:
     """Summarize a survey."""
     quorum = quorum_of(survey)
-    partitions = [each for _, each in survey.partitions()]
+    partitions = [partition for _, partition in survey.partitions()]
     brokers = _brokers(survey, partitions)
-    down = {key for key, each in brokers.items() if each.state == "down"}
+    down = {key for key, broker in brokers.items() if broker.state == "down"}
     topics = () if isinstance(survey.topics, Unknown) else survey.topics
-    internal = {each.name for each in topics if is_internal(each)}
-    found = (_lagging(survey, topic, each, down, topic in internal) for topic, each in ailing(survey))
-    lagging = tuple(sorted(found, key=lambda each: each.internal))
+    internal = {topic.name for topic in topics if is_internal(topic)}
+    found = (
+        _lagging(survey, topic, partition, down, topic in internal) for topic, partition in ailing(survey)
+    )
+    lagging = tuple(sorted(found, key=lambda partition: partition.internal))
     nodes = _with_controllers(brokers, quorum)
     overview = ClusterOverview(
         survey.cluster_id,
         Health.HEALTHY,
         (),
-        tuple(replace(each, version=survey.versions.get(each.node_id)) for each in nodes),
+        tuple(replace(node, version=survey.versions.get(node.node_id)) for node in nodes),
         quorum,
         topics=None if isinstance(survey.topics, Unknown) else len(survey.topics),
         partitions=None if isinstance(survey.topics, Unknown) else len(partitions),
-        under_replicated=sum(each.leader < 0 or bool(each.lagging) for each in lagging),
-        offline=sum(each.state == "offline" for each in lagging),
+        under_replicated=sum(partition.leader < 0 or bool(partition.lagging) for partition in lagging),
+        offline=sum(partition.state == "offline" for partition in lagging),
         lagging=lagging,
         outdated=survey.lacks_quorum,
         hidden=survey.hidden,
@@ -201,18 +205,20 @@ def quorum_of(survey: Survey) -> QuorumOverview | None:
     return None if isinstance(survey.quorum, Unknown) else quorum_overview(survey.quorum)
 
 
-def _lagging(survey: Survey, topic: str, each: Partition, down: set[int], internal: bool) -> LaggingPartition:
-    behind = lagging_replicas(survey, each)
+def _lagging(
+    survey: Survey, topic: str, partition: Partition, down: set[int], internal: bool
+) -> LaggingPartition:
+    behind = lagging_replicas(survey, partition)
     dead = tuple(node for node in behind if node in down)
-    state = shortage(survey, topic, each)
+    state = shortage(survey, topic, partition)
     return LaggingPartition(
         topic,
-        each.index,
+        partition.index,
         state,
-        each.leader,
-        each.leader_epoch,
-        each.replicas,
-        each.isr,
+        partition.leader,
+        partition.leader_epoch,
+        partition.replicas,
+        partition.isr,
         behind,
         dead,
         internal,
@@ -220,16 +226,21 @@ def _lagging(survey: Survey, topic: str, each: Partition, down: set[int], intern
 
 
 def _brokers(survey: Survey, partitions: Sequence[Partition]) -> dict[int, NodeOverview]:
-    leaders = Counter(each.leader for each in partitions)
-    preferred = Counter(each.replicas[0] for each in partitions if each.replicas)
-    replicas = Counter(node for each in partitions for node in each.replicas)
-    in_sync = Counter(node for each in partitions for node in each.isr)
+    leaders = Counter(partition.leader for partition in partitions)
+    preferred = Counter(partition.replicas[0] for partition in partitions if partition.replicas)
+    replicas = Counter(node for partition in partitions for node in partition.replicas)
+    in_sync = Counter(node for partition in partitions for node in partition.isr)
     nodes = {node: NodeOverview(node, ("broker",), "down") for node in replicas}
-    for each in survey.brokers:
-        state = broker_state(survey, each)
-        address = address_of(each.host, each.port)
-        nodes[each.node_id] = NodeOverview(
-            each.node_id, ("broker",), state, address=address, rack=each.rack or None, machine=each.machine
+    for broker in survey.brokers:
+        state = broker_state(survey, broker)
+        address = address_of(broker.host, broker.port)
+        nodes[broker.node_id] = NodeOverview(
+            broker.node_id,
+            ("broker",),
+            state,
+            address=address,
+            rack=broker.rack or None,
+            machine=broker.machine,
         )
     return {
         key: replace(
@@ -252,10 +263,12 @@ def _with_controllers(
                 node, roles=(*node.roles, "controller"), active_controller=voter.state == "active"
             )
     if quorum:
-        for each in quorum.observers:
-            if each.state == "learner":
-                is_down = each.silent_ms is None or each.silent_ms >= SILENT_MS
-                node = nodes.get(each.node_id) or NodeOverview(each.node_id, (), "down" if is_down else "up")
+        for observer in quorum.observers:
+            if observer.state == "learner":
+                is_down = observer.silent_ms is None or observer.silent_ms >= SILENT_MS
+                node = nodes.get(observer.node_id) or NodeOverview(
+                    observer.node_id, (), "down" if is_down else "up"
+                )
                 if "controller" not in node.roles:  # a voter with a new disk is a learner under the same id
-                    nodes[each.node_id] = replace(node, roles=(*node.roles, "controller"), learner=True)
+                    nodes[observer.node_id] = replace(node, roles=(*node.roles, "controller"), learner=True)
     return tuple(nodes[key] for key in sorted(nodes))

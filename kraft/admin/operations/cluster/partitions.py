@@ -20,7 +20,7 @@ async def named_or_all_topics(target: Target, names: Sequence[str]) -> list[Cach
 
 def partitions_by_key(topics: Iterable[CachedTopic]) -> dict[PartitionKey, Partition]:
     """All partitions of the topics."""
-    return {(topic.name, each.index): each for topic in topics for each in topic.partitions}
+    return {(topic.name, partition.index): partition for topic in topics for partition in topic.partitions}
 
 
 def indexes_by_topic(keys: Iterable[PartitionKey]) -> dict[str, list[int]]:

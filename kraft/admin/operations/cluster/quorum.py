@@ -63,23 +63,24 @@ async def fetch_quorum(target: Target) -> Quorum:
 
 def quorum_overview(quorum: Quorum) -> QuorumOverview:
     """Derive each node's state and lag."""
-    now = max(each.last_fetch_ms for each in quorum.voters)
+    now = max(voter.last_fetch_ms for voter in quorum.voters)
 
-    def node(each: Voter, state: QuorumRole) -> QuorumNode:
-        end = each.log_end_offset if each.log_end_offset >= 0 else None
+    def node(member: Voter, state: QuorumRole) -> QuorumNode:
+        end = member.log_end_offset if member.log_end_offset >= 0 else None
         lag = None if end is None else max(0, quorum.high_watermark - end)
-        silence = max(0, now - each.last_fetch_ms) if each.last_fetch_ms >= 0 else None
+        silence = max(0, now - member.last_fetch_ms) if member.last_fetch_ms >= 0 else None
         address = next(
-            (f"{f'[{host}]' if ':' in host else host}:{port}" for _, host, port in each.listeners), None
+            (f"{f'[{host}]' if ':' in host else host}:{port}" for _, host, port in member.listeners), None
         )
-        directory = None if each.directory_id is None else id_text(each.directory_id.bytes)
-        return QuorumNode(each.node_id, state, end, lag, silence, address, directory)
+        directory = None if member.directory_id is None else id_text(member.directory_id.bytes)
+        return QuorumNode(member.node_id, state, end, lag, silence, address, directory)
 
-    voters = tuple(node(each, _role(quorum, each)) for each in _by_id(quorum.voters))
+    voters = tuple(node(voter, _role(quorum, voter)) for voter in _by_id(quorum.voters))
     observers = tuple(
-        node(each, "learner" if each.listeners else "observer") for each in _by_id(quorum.observers)
+        node(observer, "learner" if observer.listeners else "observer")
+        for observer in _by_id(quorum.observers)
     )
-    spare = sum(each.state != "down" for each in voters) - (len(voters) // 2 + 1)
+    spare = sum(voter.state != "down" for voter in voters) - (len(voters) // 2 + 1)
     return QuorumOverview(
         quorum.leader_id, quorum.epoch, quorum.high_watermark, max(0, spare), voters, observers
     )
@@ -92,4 +93,4 @@ def _role(quorum: Quorum, voter: Voter) -> QuorumRole:
 
 
 def _by_id(nodes: tuple[Voter, ...]) -> list[Voter]:
-    return sorted(nodes, key=lambda each: each.node_id)
+    return sorted(nodes, key=lambda node: node.node_id)

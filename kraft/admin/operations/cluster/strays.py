@@ -69,13 +69,15 @@ async def plan_stray_removal(
             gaps.append(found.reason)
             continue
         wanted = [
-            each
-            for each in _of(broker, found)
-            if not topics or any(matches(each.topic, pattern) for pattern in topics)
+            stray
+            for stray in _of(broker, found)
+            if not topics or any(matches(stray.topic, pattern) for pattern in topics)
         ]
-        strays += (each for each in wanted if each.reason != "needed")
+        strays += (stray for stray in wanted if stray.reason != "needed")
         gaps += (
-            f"broker {broker} keeps {each.path} for its replica" for each in wanted if each.reason == "needed"
+            f"broker {broker} keeps {stray.path} for its replica"
+            for stray in wanted
+            if stray.reason == "needed"
         )
         if found.omitted:
             gaps.append(f"broker {broker} has {counted(found.omitted, 'more stray log')}")
@@ -93,7 +95,11 @@ async def erasure_warnings(target: Target, topics: Collection[str] = ()) -> list
     if found.strays:
         logs = counted(len(found.strays), "stray log")
         warnings.append(f"{logs} may still contain deleted records: see `kraft log-dirs remove-strays`")
-    if any(each.kafka_size is not None for reply in told.responses.values() for each in reply.directories):
+    if any(
+        directory.kafka_size is not None
+        for reply in told.responses.values()
+        for directory in reply.directories
+    ):
         warnings.append(
             "Apache Kafka's files still contain all records from before the takeover: "
             "see `kraft takeover release`"
@@ -103,7 +109,7 @@ async def erasure_warnings(target: Target, topics: Collection[str] = ()) -> list
 
 async def remove_strays(target: Target, broker: int, strays: Sequence[StrayReplica]) -> list[StrayReplica]:
     """Remove those of `strays` that lie on `broker`; returns the removed logs. Raises OperationError."""
-    paths = [each.path for each in strays if each.broker == broker]
+    paths = [stray.path for stray in strays if stray.broker == broker]
     removed: list[StrayReplica] = []
     for first in range(0, len(paths), REMOVED_AT_ONCE):
         wanted = RemoveStrays(tuple(paths[first : first + REMOVED_AT_ONCE]))
@@ -119,6 +125,6 @@ async def _ask[A](target: Target, broker: int, call: PrivateCall[A, Strays], arg
 
 def _of(broker: int, found: Strays) -> list[StrayReplica]:
     return [
-        StrayReplica(broker, each.topic, each.partition, each.size, each.reason, each.path)
-        for each in found.strays
+        StrayReplica(broker, stray.topic, stray.partition, stray.size, stray.reason, stray.path)
+        for stray in found.strays
     ]

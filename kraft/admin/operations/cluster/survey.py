@@ -87,7 +87,7 @@ class Survey(msgspec.Struct, frozen=True):
     def partitions(self) -> list[tuple[str, Partition]]:
         """All partitions, each with the name of its topic."""
         topics = [] if isinstance(self.topics, Unknown) else self.topics
-        return [(topic.name, each) for topic in topics for each in topic.partitions]
+        return [(topic.name, partition) for topic in topics for partition in topic.partitions]
 
 
 class NodeMarks(msgspec.Struct, frozen=True):
@@ -130,7 +130,9 @@ class Surveyor:
             slow_metadata_timeout=None,
         )
         self._clients: dict[tuple[str, object], ClusterClient] = {}
-        self._advertised = [address_of(each.host, each.port) for each in target.cluster.brokers.values()]
+        self._advertised = [
+            address_of(broker.host, broker.port) for broker in target.cluster.brokers.values()
+        ]
         self._source: str | None = None
 
     async def __aenter__(self) -> Self:
@@ -166,26 +168,26 @@ class Surveyor:
         """The drains, the full disks and the backup, as far as they are known. Apache Kafka is not asked."""
         if not survey.versions or isinstance(survey.quorum, Unknown):
             return NodeMarks()
-        running = [each for each in survey.brokers if each.node_id not in survey.unreachable]
+        running = [broker for broker in survey.brokers if broker.node_id not in survey.unreachable]
         backup, piloted, counts = await asyncio.gather(
             self._try(survey.source, self._backup),
             self._try(survey.source, self._piloted_nodes),
             asyncio.gather(
-                *(self._try(address_of(each.host, each.port), self._full_disks) for each in running)
+                *(self._try(address_of(broker.host, broker.port), self._full_disks) for broker in running)
             ),
         )
         return NodeMarks(
             () if isinstance(piloted, Unknown) else piloted,
             {
-                each.node_id: count
-                for each, count in zip(running, counts, strict=True)
+                broker.node_id: count
+                for broker, count in zip(running, counts, strict=True)
                 if isinstance(count, int)
             },
             BackupStatus() if isinstance(backup, Unknown) else backup,
             tuple(
-                f"the disks of broker {each.node_id} were not checked: {count.reason}"
-                for each, count in zip(running, counts, strict=True)
-                if isinstance(count, Unknown) and count.kind is FailureKind.UNAVAILABLE and not each.fenced
+                f"the disks of broker {broker.node_id} were not checked: {count.reason}"
+                for broker, count in zip(running, counts, strict=True)
+                if isinstance(count, Unknown) and count.kind is FailureKind.UNAVAILABLE and not broker.fenced
             ),
         )
 
@@ -200,7 +202,7 @@ class Surveyor:
     async def _full_disks(self, admin: Admin) -> int:
         reply = await self._call_private(admin, DESCRIBE_SPACE.name)
         directories = () if reply is None else DESCRIBE_SPACE.decode_reply(reply).directories
-        return sum(each.is_full for each in directories)
+        return sum(directory.is_full for directory in directories)
 
     async def _call_private(self, admin: Admin, name: str) -> bytes | None:
         request = PrivateCallRequest(name, b"{}", int(min(self._timeout, DEFAULT_TIMEOUT) * 1000))
@@ -211,7 +213,7 @@ class Surveyor:
     async def _survey_from(self, source: str, registry: _Registry, topics_of: Survey | None) -> Survey:
         cluster_id = registry.cluster_id
         brokers = registry.brokers
-        addresses = {each.node_id: address_of(each.host, each.port) for each in brokers}
+        addresses = {broker.node_id: address_of(broker.host, broker.port) for broker in brokers}
         self._advertised = list(addresses.values())
         async with asyncio.TaskGroup() as group:
             quorum = group.create_task(self._try(source, Admin.quorum))
@@ -227,15 +229,15 @@ class Surveyor:
         disconnected = set()
         versions = dict(registry.versions)
         for node_id in addresses:
-            each = probes[node_id].result() if node_id in probes else registry
-            if isinstance(each, Unknown):
-                unreachable[node_id] = each.reason
-            elif each.cluster_id != cluster_id:
-                unreachable[node_id] = f"its address leads to cluster {each.cluster_id}"
-            elif each.is_disconnected:
+            probe = probes[node_id].result() if node_id in probes else registry
+            if isinstance(probe, Unknown):
+                unreachable[node_id] = probe.reason
+            elif probe.cluster_id != cluster_id:
+                unreachable[node_id] = f"its address leads to cluster {probe.cluster_id}"
+            elif probe.is_disconnected:
                 disconnected.add(node_id)
             else:
-                versions.update(each.versions)
+                versions.update(probe.versions)
         topics, min_isr, hides_topics = (found, {}, False) if isinstance(found, Unknown) else found
         return Survey(
             cluster_id,
@@ -253,16 +255,16 @@ class Surveyor:
     async def _better_source(self, survey: Survey, is_disconnected: bool) -> str | None:
         """A broker with a quorum; for a source that is disconnected, else any broker that is not."""
         others = {
-            address_of(each.host, each.port): None
-            for each in survey.brokers
-            if each.node_id not in survey.unreachable and each.node_id not in survey.disconnected
+            address_of(broker.host, broker.port): None
+            for broker in survey.brokers
+            if broker.node_id not in survey.unreachable and broker.node_id not in survey.disconnected
         }
         others.pop(survey.source, None)
 
         async def asked(address: str) -> str | None:
             return None if isinstance(await self._try(address, Admin.quorum), Unknown) else address
 
-        tasks = [asyncio.create_task(asked(each)) for each in others]
+        tasks = [asyncio.create_task(asked(other)) for other in others]
         try:
             with suppress(TimeoutError):  # a broker with a quorum responds at once
                 for first in asyncio.as_completed(tasks, timeout=self._timeout / 2):
@@ -282,7 +284,7 @@ class Surveyor:
             return source, found
         addresses = dict.fromkeys([*self._bootstrap.split(","), *self._advertised])
         failures: dict[str, Exception] = {}
-        tasks = [asyncio.create_task(self._candidate(each, failures)) for each in addresses]
+        tasks = [asyncio.create_task(self._candidate(address, failures)) for address in addresses]
         try:
             for first in asyncio.as_completed(tasks):
                 with suppress(*_FAILURES):
@@ -307,7 +309,7 @@ class Surveyor:
         reasons = {address: _unknown(error).reason for address, error in failures.items()}
         unanswered = silence(self._bootstrap.split(","), reasons)
         causes = map(_cause, failures.values())
-        unanswered.__cause__ = max(causes, key=lambda each: isinstance(each, TimeoutError))
+        unanswered.__cause__ = max(causes, key=lambda cause: isinstance(cause, TimeoutError))
         return await explain_unreachable(self._bootstrap, self._options, unanswered)
 
     async def _try[T](
@@ -366,8 +368,8 @@ async def _listed_brokers(admin: Admin) -> tuple[RegisteredBroker, ...]:
     response = await admin.cluster.metadata(())
     admin.cluster.brokers.clear()
     return tuple(
-        RegisteredBroker(each.node_id, each.host, each.port, each.rack, False)
-        for each in sorted(response.brokers, key=lambda each: each.node_id)
+        RegisteredBroker(broker.node_id, broker.host, broker.port, broker.rack, False)
+        for broker in sorted(response.brokers, key=lambda broker: broker.node_id)
     )
 
 
@@ -380,7 +382,7 @@ async def _topics(admin: Admin) -> tuple[list[CachedTopic], dict[str, int], bool
     admin.cluster.brokers.clear()
     topics = await admin.topics()
     admin.cluster.brokers.clear()  # stay with the source: the brokers that Metadata lists may be paused
-    short = [each.name for each in topics if any(len(p.isr) < len(p.replicas) for p in each.partitions)]
+    short = [topic.name for topic in topics if any(len(p.isr) < len(p.replicas) for p in topic.partitions)]
     return topics, await admin.min_insync_replicas(short) if short else {}, hides_topics
 
 

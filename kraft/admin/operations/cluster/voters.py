@@ -43,11 +43,11 @@ async def plan_addition(target: Target, node_id: int, address: str | None = None
     learner = _learner(quorum, node_id, given)
     if learner is None:
         advice = "Start the node with the controller role and controller.quorum.bootstrap.servers."
-        if any(each.node_id == node_id for each in quorum.observers):
+        if any(observer.node_id == node_id for observer in quorum.observers):
             advice += " For a controller of Apache Kafka, pass --address."
         raise OperationError(FailureKind.NOT_FOUND, f"node {node_id} is not a learner", advice)
     names = [
-        name for each in quorum.voters if each.node_id == quorum.leader_id for name, *_ in each.listeners
+        name for voter in quorum.voters if voter.node_id == quorum.leader_id for name, *_ in voter.listeners
     ]
     listeners = learner.listeners or [(name, *given) for name in names[:1] if given]
     return AddRaftVoterRequest(
@@ -55,7 +55,7 @@ async def plan_addition(target: Target, node_id: int, address: str | None = None
         timeout_ms=timeout_ms(target),
         voter_id=node_id,
         voter_directory_id=learner.directory_id,
-        listeners=[AddRaftVoterRequest.Listener(*each) for each in listeners],
+        listeners=[AddRaftVoterRequest.Listener(*listener) for listener in listeners],
     )
 
 
@@ -77,12 +77,12 @@ async def plan_removal(target: Target, node_id: int) -> Voter:
     voter = _voter(quorum, node_id)
     if voter is None:
         raise OperationError(FailureKind.NOT_FOUND, f"node {node_id} is not a voter", _SEE_QUORUM)
-    others = [each for each in quorum.voters if each is not voter]
+    others = [other for other in quorum.voters if other is not voter]
     if not others:
         raise OperationError(
             FailureKind.CONFLICT, "the controller is the last voter", "Add another voter first."
         )
-    down = sorted(each.node_id for each in others if is_down(quorum, each))
+    down = sorted(other.node_id for other in others if is_down(quorum, other))
     if len(others) - len(down) <= len(others) // 2:
         raise OperationError(
             FailureKind.CONFLICT,
@@ -116,17 +116,21 @@ async def _outcome(
 
 
 def _voter(quorum: Quorum, node_id: int) -> Voter | None:
-    return next((each for each in quorum.voters if each.node_id == node_id), None)
+    return next((voter for voter in quorum.voters if voter.node_id == node_id), None)
 
 
 def _learner(quorum: Quorum, node_id: int, address: tuple[str, int] | None) -> Voter | None:
     """The observer to promote. Apache Kafka also lists the earlier directories of a node."""
-    found = (each for each in quorum.observers if each.node_id == node_id and (each.listeners or address))
-    return max(found, key=lambda each: each.last_fetch_ms, default=None)
+    found = (
+        observer
+        for observer in quorum.observers
+        if observer.node_id == node_id and (observer.listeners or address)
+    )
+    return max(found, key=lambda observer: observer.last_fetch_ms, default=None)
 
 
 def _is_static(quorum: Quorum) -> bool:
-    return all(each.directory_id is None for each in quorum.voters)
+    return all(voter.directory_id is None for voter in quorum.voters)
 
 
 def _check_dynamic(quorum: Quorum) -> None:

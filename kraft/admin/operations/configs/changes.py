@@ -75,8 +75,8 @@ class ConfigPlan(msgspec.Struct, frozen=True):
     def redacted(self) -> ConfigPlan:
         """The plan without its passwords, for display."""
         changes = (
-            msgspec.structs.replace(each, after=HIDDEN) if each.sensitive and each.after else each
-            for each in self.changes
+            msgspec.structs.replace(change, after=HIDDEN) if change.sensitive and change.after else change
+            for change in self.changes
         )
         return ConfigPlan(self.scope, tuple(changes), self.warnings)
 
@@ -105,15 +105,15 @@ async def plan_config_change(
     brokers = (
         (await describe_configs(target, ConfigScope.BROKER)).resources if scope is ConfigScope.CLUSTER else ()
     )
-    known = {each.key: each for resource in (*brokers, *resources) for each in resource.configs}
-    names = [each.name for each in resources]
+    known = {config.key: config for resource in (*brokers, *resources) for config in resource.configs}
+    names = [resource.name for resource in resources]
     doubts = tiny_values(values)
     values = await _validated(target, scope, names, values, values if force else known)
     losses = await record_losses(target, scope, dict.fromkeys(names, values))
     secret = {key: known[key].sensitive if key in known else key not in DESCRIBED_WHILE_SET for key in values}
     changes = (
-        ConfigChange(each.name, key, each.values().get(key) or None, value, secret[key])
-        for each in resources
+        ConfigChange(resource.name, key, resource.values().get(key) or None, value, secret[key])
+        for resource in resources
         for key, value in values.items()
     )
     return ConfigPlan(scope, tuple(changes), (*doubts, *losses.values()))
@@ -145,7 +145,7 @@ async def _validated(
         mistakes.append(error)
     if mistakes:
         first, *others = mistakes
-        first.next_step += "".join(f" Also: {each}" for each in others)
+        first.next_step += "".join(f" Also: {mistake}" for mistake in others)
         raise first
     return parsed
 
@@ -163,8 +163,8 @@ async def _refuse_internal_cleanup(target: Target, names: Sequence[str], keys: C
 async def apply_config_change(target: Target, plan: ConfigPlan) -> None:
     """Make the planned changes."""
     values: dict[str, dict[str, str | None]] = {}
-    for each in plan.changes:
-        values.setdefault(each.name, {})[each.key] = each.after
+    for change in plan.changes:
+        values.setdefault(change.name, {})[change.key] = change.after
     await alter_configs(target, plan.scope, values)
 
 
@@ -209,7 +209,7 @@ async def send_configs(
             await _send(target, scope, {name: values[name] for name in names}, validate_only)
             for names in batches(values, lambda name: len(values[name]))
         ]
-    return {name: error for each in outcomes for name, error in each.items()}
+    return {name: error for errors in outcomes for name, error in errors.items()}
 
 
 async def _send(
@@ -235,15 +235,15 @@ async def _send(
             )
     except OperationError as error:
         return dict.fromkeys(values, error)
-    failed = (each for each in response.responses if each.error_code)
+    failed = (result for result in response.responses if result.error_code)
     return {
-        each.resource_name: refusal(
-            each.error_code,
-            each.error_message,
-            _advice(each.error_code, each.error_message),
+        result.resource_name: refusal(
+            result.error_code,
+            result.error_message,
+            _advice(result.error_code, result.error_message),
             needs="ALTER_CONFIGS",
         )
-        for each in failed
+        for result in failed
     }
 
 
@@ -259,7 +259,7 @@ def _advice(code: int, message: str | None) -> str:
 
 
 def _codes(response: IncrementalAlterConfigsResponse) -> list[int]:
-    return [each.error_code for each in response.responses]
+    return [result.error_code for result in response.responses]
 
 
 async def _wait_until_shown(target: Target, scope: ConfigScope, values: NewValues) -> None:
@@ -272,9 +272,9 @@ async def _wait_until_shown(target: Target, scope: ConfigScope, values: NewValue
     async def is_shown() -> bool:
         asked = await ask_brokers(target, ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
         for result in (
-            each for got in asked.responses.values() for each in got.results if not each.error_code
+            result for got in asked.responses.values() for result in got.results if not result.error_code
         ):
-            own = {each.key: each for each in resource_configs(result, scope).configs}
+            own = {config.key: config for config in resource_configs(result, scope).configs}
             if not all(_has_value(own.get(key), new) for key, new in values[result.resource_name].items()):
                 return False
         return True

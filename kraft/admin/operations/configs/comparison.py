@@ -73,9 +73,11 @@ def comparison_of(described: ConfigList) -> ConfigComparison:
             by_key.setdefault(config.key, {})[resource.name] = config
     compared = (_difference(key, by_key[key]) for key in sorted(by_key))
     differences = tuple(
-        each for each in compared if len(each.variants) > 1 or not each.variants[0].is_default
+        difference
+        for difference in compared
+        if len(difference.variants) > 1 or not difference.variants[0].is_default
     )
-    names = tuple(each.name for each in described.resources)
+    names = tuple(resource.name for resource in described.resources)
     return ConfigComparison(described.scope, names, differences, described.gaps)
 
 
@@ -87,6 +89,6 @@ def _difference(key: str, configs: dict[str, DescribedConfig]) -> ConfigDifferen
         ConfigVariant(value, any(configs[name].is_default for name in names), tuple(names))
         for value, names in sorted(holders.items(), key=lambda item: -len(item[1]))
     )
-    default = next((each.default for each in configs.values() if each.default is not None), None)
-    sensitive = any(each.sensitive for each in configs.values())
+    default = next((config.default for config in configs.values() if config.default is not None), None)
+    sensitive = any(config.sensitive for config in configs.values())
     return ConfigDifference(key, default, variants, key in IDENTITY_KEYS, sensitive)

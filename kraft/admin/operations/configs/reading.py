@@ -93,7 +93,7 @@ class ResourceConfigs(msgspec.Struct, frozen=True):
 
     def values(self, source: str | None = None) -> dict[str, str]:
         """The values by key, of all sources or of one source. A hidden value is empty."""
-        return {each.key: each.value or "" for each in self.configs if source in (None, each.source)}
+        return {config.key: config.value or "" for config in self.configs if source in (None, config.source)}
 
 
 class ConfigList(msgspec.Struct, frozen=True):
@@ -122,12 +122,12 @@ async def describe_configs(
     if scope is ConfigScope.BROKER:
         requests = {int(name): describe_request(scope, [name], keys, documented) for name in chosen}
         asked = await ask_brokers(target, ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
-        results += (each for response in asked.responses.values() for each in response.results)
+        results += (result for response in asked.responses.values() for result in response.results)
         failures += asked.failures.values()
     elif chosen:
         results += await _ask_in_parts(target, describe_request(scope, chosen, keys, documented))
-    failures += (_failure(scope, each) for each in results if each.error_code)
-    resources = tuple(resource_configs(each) for each in results if not each.error_code)
+    failures += (_failure(scope, result) for result in results if result.error_code)
+    resources = tuple(resource_configs(result) for result in results if not result.error_code)
     if failures and (names or not resources):
         raise failures[0]
     hidden = await hidden_topics(target) if scope is ConfigScope.TOPIC and not names else ()
@@ -142,12 +142,12 @@ async def topic_values(target: Target, names: Sequence[str], keys: Sequence[str]
     results = await _ask_in_parts(target, request)
     failures = (
         denial(denied, "DESCRIBE_CONFIGS", "the configs of some topics are unknown")
-        if each.error_code == denied
-        else _failure(ConfigScope.TOPIC, each)
-        for each in results
-        if each.error_code
+        if result.error_code == denied
+        else _failure(ConfigScope.TOPIC, result)
+        for result in results
+        if result.error_code
     )
-    resources = tuple(resource_configs(each) for each in results if not each.error_code)
+    resources = tuple(resource_configs(result) for result in results if not result.error_code)
     return ConfigList(ConfigScope.TOPIC, resources, _gaps(failures))
 
 
@@ -161,8 +161,12 @@ async def resource_values(
     request.include_synonyms = False
     results = await _ask_in_parts(target, request)
     return (
-        {each.resource_name: resource_configs(each).values() for each in results if not each.error_code},
-        {each.resource_name: _failure(scope, each) for each in results if each.error_code},
+        {
+            result.resource_name: resource_configs(result).values()
+            for result in results
+            if not result.error_code
+        },
+        {result.resource_name: _failure(scope, result) for result in results if result.error_code},
     )
 
 
@@ -184,7 +188,9 @@ async def _ask_in_parts(target: Target, request: DescribeConfigsRequest) -> list
 
 
 def _gaps(failures: Iterable[OperationError]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(each.reason for each in failures if each.kind is not FailureKind.NOT_FOUND))
+    return tuple(
+        dict.fromkeys(failure.reason for failure in failures if failure.kind is not FailureKind.NOT_FOUND)
+    )
 
 
 def describe_request(
@@ -199,9 +205,9 @@ def describe_request(
 def resource_configs(result: _Result, source: ConfigScope | None = None) -> ResourceConfigs:
     """Convert a part of a response: the configs of all sources, or of one source."""
     entries = (
-        each for each in result.configs if source is None or _SOURCES.get(each.config_source) == source
+        entry for entry in result.configs if source is None or _SOURCES.get(entry.config_source) == source
     )
-    configs = sorted(map(_config, entries), key=lambda each: each.key)
+    configs = sorted(map(_config, entries), key=lambda config: config.key)
     return ResourceConfigs(result.resource_name, tuple(configs))
 
 
@@ -228,11 +234,11 @@ def inherited_value(entry: _Entry) -> str | None:
 
 def _synonym(entry: _Entry, sources: Container[int]) -> str | None:
     """The first value of these sources, in the key's unit: `retention.ms` has `log.retention.hours`."""
-    for each in entry.synonyms:
-        if each.source in sources and each.value is not None:
-            factor = _MILLISECONDS.get(each.name.rpartition(".")[2])
-            is_scaled = entry.name.endswith(".ms") and each.value.isdecimal()
-            return str(int(each.value) * factor) if factor and is_scaled else each.value
+    for synonym in entry.synonyms:
+        if synonym.source in sources and synonym.value is not None:
+            factor = _MILLISECONDS.get(synonym.name.rpartition(".")[2])
+            is_scaled = entry.name.endswith(".ms") and synonym.value.isdecimal()
+            return str(int(synonym.value) * factor) if factor and is_scaled else synonym.value
     return None
 
 
@@ -262,14 +268,14 @@ async def all_names(target: Target, scope: ConfigScope) -> list[str]:
         case ConfigScope.CLUSTER:
             return [""]
         case ConfigScope.TOPIC:
-            return [each.name for each in await fetch_topics(target)]
+            return [topic.name for topic in await fetch_topics(target)]
         case ConfigScope.BROKER:
             await fetch_topics(target, ())
-            return [str(each) for each in sorted(target.cluster.brokers)]
+            return [str(broker) for broker in sorted(target.cluster.brokers)]
     request = ListConfigResourcesRequest([scope.resource_type])
     since = int(scope is ConfigScope.GROUP)
     listed = await ask_any(
         target, ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse, since=since
     )
     check(listed.error_code, needs="DESCRIBE_CONFIGS")
-    return sorted(each.resource_name for each in listed.config_resources)
+    return sorted(resource.resource_name for resource in listed.config_resources)

@@ -119,7 +119,7 @@ async def _stricter_limits(
         before = dict(CLEANUP_DEFAULTS)
         after = dict(CLEANUP_DEFAULTS)
         new = values[result.resource_name]
-        for entry in (each for each in result.configs if each.name in CLEANUP_DEFAULTS):
+        for entry in (config for config in result.configs if config.name in CLEANUP_DEFAULTS):
             before[entry.name] = entry.value or ""
             value = new.get(entry.name, before[entry.name])
             after[entry.name] = (inherited_value(entry) or after[entry.name]) if value is None else value

@@ -17,9 +17,9 @@ FLAPPING: Final = 3
 def unsupported_clients(evidence: Evidence) -> Iterator[Finding]:
     """Finds clients that a broker has refused within the last hour, for their age or for streams groups."""
     by_remedy: dict[str, set[str]] = {}
-    for each in evidence.unsupported_clients:
-        subject = f"{each.client_id or 'no client id'} at {each.host} ({each.request})"
-        by_remedy.setdefault(each.remedy, set()).add(subject)
+    for client in evidence.unsupported_clients:
+        subject = f"{client.client_id or 'no client id'} at {client.host} ({client.request})"
+        by_remedy.setdefault(client.remedy, set()).add(subject)
     for remedy, subjects in sorted(by_remedy.items()):
         summary = f"{counted(len(subjects), 'client')} sent an unsupported request within the last hour."
         yield Finding(
@@ -36,7 +36,8 @@ def transactions(evidence: Evidence) -> Iterator[Finding]:
             "critical",
             f"{counted(len(evidence.hanging), 'hanging transaction')}: read_committed consumers stop there.",
             tuple(
-                f"{each.topic}-{each.partition} at offset {each.start_offset}" for each in evidence.hanging
+                f"{transaction.topic}-{transaction.partition} at offset {transaction.start_offset}"
+                for transaction in evidence.hanging
             ),
             partly_covered("Abort each transaction.", 1, len(evidence.hanging), "transaction"),
             f"kraft transactions abort {topic_flags([first.topic])} "
@@ -48,13 +49,13 @@ def group_lag(evidence: Evidence) -> Iterator[Finding]:
     """Finds groups that are far behind, with members and without."""
     limit = evidence.limits.max_lag
     behind = sorted(
-        (each for each in evidence.groups if (each.lag or 0) > limit), key=lambda each: -(each.lag or 0)
+        (group for group in evidence.groups if (group.lag or 0) > limit), key=lambda group: -(group.lag or 0)
     )
-    if active := [each for each in behind if each.is_active]:
+    if active := [group for group in behind if group.is_active]:
         summary = f"{counted(len(active), 'group')} more than {limit:,} records behind."
         advice = "Add consumers if all partitions lag. Otherwise look for a stuck member or a hot key."
         yield _about(active, "group-lags", "warning", summary, _lags(active), advice)
-    if idle := [each for each in behind if not each.is_active and each.type != SHARE]:
+    if idle := [group for group in behind if not group.is_active and group.type != SHARE]:
         summary = f"{counted(len(idle), 'group')} without members, and more than {limit:,} records behind."
         advice = "Start the consumers before retention deletes the records, or delete the group."
         yield _about(idle, "group-stopped", "note", summary, _lags(idle), advice)
@@ -66,10 +67,12 @@ def slow_groups(evidence: Evidence) -> Iterator[Finding]:
 
     def is_slow(group: GroupDetails) -> bool:
         has_other_finding = group.stuck > 0 or (group.lag or 0) > limits.max_lag
-        waits = (each.lag_ms or 0 for each in group.offsets if each.member_ids and each.lag)
-        return not has_other_finding and any(each >= limits.stuck_after_ms for each in waits)
+        waits = (
+            partition.lag_ms or 0 for partition in group.offsets if partition.member_ids and partition.lag
+        )
+        return not has_other_finding and any(wait_ms >= limits.stuck_after_ms for wait_ms in waits)
 
-    if slow := [each for each in evidence.groups if each.type != SHARE and is_slow(each)]:
+    if slow := [details for details in evidence.groups if details.type != SHARE and is_slow(details)]:
         waited = format_duration(limits.stuck_after_ms)
         summary = f"{counted(len(slow), 'group')} behind: a record has waited for more than {waited}."
         advice = "If the lag does not shrink, add consumers, or look for a paused partition."
@@ -78,7 +81,7 @@ def slow_groups(evidence: Evidence) -> Iterator[Finding]:
 
 def stuck_groups(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions in which records wait, while their member commits in no partition."""
-    if stuck := [each for each in evidence.groups if each.stuck and each.type != SHARE]:
+    if stuck := [group for group in evidence.groups if group.stuck and group.type != SHARE]:
         watched = format_duration(evidence.limits.watch_ms)
         summary = (
             f"{counted(len(stuck), 'group')} stuck: records are waiting, with no commit within {watched}."
@@ -87,28 +90,34 @@ def stuck_groups(evidence: Evidence) -> Iterator[Finding]:
             "Look for a record that fails repeatedly, a blocked consumer, or an open transaction. "
             "For consumers that commit less often, `kraft doctor --observe 2m` watches longer."
         )
-        subjects = _partitions(stuck, lambda each: _stall(each) if each.stuck else "")
+        subjects = _partitions(stuck, lambda partition: _stall(partition) if partition.stuck else "")
         yield _about(stuck, "group-stuck", "warning", summary, subjects, advice)
 
 
 def offsets_outside_logs(evidence: Evidence) -> Iterator[Finding]:
     """Finds committed offsets before the start of their log, and beyond its end."""
-    if late := sorted((each for each in evidence.groups if each.deleted), key=lambda each: -each.deleted):
+    if late := sorted(
+        (group for group in evidence.groups if group.deleted), key=lambda group: -group.deleted
+    ):
         summary = f"{counted(len(late), 'group')} missed records that were deleted unread."
         advice = (
             "Raise the retention, consume faster, or delete an unused group. "
             "The consumers continue according to their auto.offset.reset, "
             "unless `kraft groups reset` chooses the offset."
         )
-        subjects = _partitions(late, lambda each: f"{each.deleted:,} deleted" if each.deleted else "")
+        subjects = _partitions(
+            late, lambda partition: f"{partition.deleted:,} deleted" if partition.deleted else ""
+        )
         yield _about(late, "group-missed-records", "warning", summary, subjects, advice)
-    if ahead := [each for each in evidence.groups if each.beyond_end]:
+    if ahead := [group for group in evidence.groups if group.beyond_end]:
         summary = f"{counted(len(ahead), 'group')} with an offset beyond the end of its log."
         advice = (
             "The log has lost records, or the offset is from another log. "
             "Reset the offset, or the consumers may skip new records."
         )
-        subjects = _partitions(ahead, lambda each: f"{each.beyond_end:,} beyond" if each.beyond_end else "")
+        subjects = _partitions(
+            ahead, lambda partition: f"{partition.beyond_end:,} beyond" if partition.beyond_end else ""
+        )
         yield _about(ahead, "group-beyond-end", "warning", summary, subjects, advice)
 
 
@@ -136,7 +145,7 @@ def membership_changes(before: Roster, after: Roster) -> int:
 
     With the same members, an epoch that has grown shows members that joined and left in between.
     """
-    old, new = ({member.member_id for member in each.members} for each in (before, after))
+    old, new = ({member.member_id for member in group.members} for group in (before, after))
     if old == new and before.epoch is not None and after.epoch is not None:
         return max(0, after.epoch - before.epoch)
     return bool(old - new) + bool(new - old)
@@ -166,10 +175,10 @@ def _lags(groups: list[GroupDetails]) -> tuple[str, ...]:
 def _partitions(groups: Sequence[GroupDetails], detail: Callable[[PartitionLag], str]) -> tuple[str, ...]:
     """The partitions that have a detail."""
     return tuple(
-        f"{group.group_id} in {each.topic}-{each.partition} ({text})"
+        f"{group.group_id} in {partition.topic}-{partition.partition} ({text})"
         for group in groups
-        for each in group.offsets
-        if (text := detail(each))
+        for partition in group.offsets
+        if (text := detail(partition))
     )
 
 

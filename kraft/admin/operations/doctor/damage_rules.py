@@ -14,7 +14,9 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
     """Finds damaged replicas. A record is repaired automatically while any replica has an intact copy."""
     barred_leaders = _barred_leaders(evidence)
     lost = {
-        (each.topic, each.partition): each for each in evidence.damage if each.lost and not each.unanswered
+        (damage.topic, damage.partition): damage
+        for damage in evidence.damage
+        if damage.lost and not damage.unanswered
     }
     if lost:
         yield _without_intact_copy([lost[key] for key in sorted(lost)], barred_leaders)
@@ -29,16 +31,16 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
             f"{topic}-{partition} on broker {broker} at offset {offset}"
             for topic, partition, broker, offset in healing
         )
-        leaders = [each for each in barred_leaders if (each[0], each[1]) not in lost]
+        leaders = [replica for replica in barred_leaders if (replica[0], replica[1]) not in lost]
         summary = f"{counted(len(subjects), 'replica')} with damaged records.{_unavailable(leaders)}"
-        if silent := {broker for each in evidence.damage for broker in each.unanswered}:
+        if silent := {broker for damage in evidence.damage for broker in damage.unanswered}:
             summary += f" {named_brokers(silent).capitalize()} did not answer, and may have intact copies."
         advice = (
             "Brokers repair a replica from the other replicas, or copy it again in full. If this persists, "
             "start the brokers of the other replicas. A new copy also needs min.insync.replicas others in "
             "sync: add a replica, or lower that setting meanwhile."
         )
-        waiting = [each for each in evidence.damage if each.lost and each.unanswered]
+        waiting = [damage for damage in evidence.damage if damage.lost and damage.unanswered]
         command = _preview(waiting[0]) if waiting else f"kraft topics describe {shlex.quote(healing[0][0])}"
         yield Finding(
             "replica-damaged", "critical" if leaders else "warning", summary, subjects, advice, command
@@ -47,9 +49,13 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
 
 def _barred_leaders(evidence: Evidence) -> list[tuple[str, int, int]]:
     """The topic, partition and broker of each elected leader that cannot lead."""
-    barred = {(each.topic, each.partition, broker) for each in evidence.damage for broker in each.barred}
+    barred = {
+        (damage.topic, damage.partition, broker) for damage in evidence.damage for broker in damage.barred
+    }
     leaders = (
-        (topic.name, each.index, each.leader) for topic in evidence.topics for each in topic.partitions
+        (topic.name, partition.index, partition.leader)
+        for topic in evidence.topics
+        for partition in topic.partitions
     )
     return sorted(barred.intersection(leaders))
 
@@ -65,13 +71,14 @@ def _unavailable(leaders: Sequence[tuple[str, int, int]]) -> str:
 def _without_intact_copy(
     lost: Sequence[PartitionDamage], barred_leaders: Sequence[tuple[str, int, int]]
 ) -> Finding:
-    keys = {(each.topic, each.partition) for each in lost}
+    keys = {(damage.topic, damage.partition) for damage in lost}
     summary = f"{counted(len(lost), 'partition')} with damaged records of which no replica has a usable copy."
-    summary += _unavailable([each for each in barred_leaders if (each[0], each[1]) in keys])
+    summary += _unavailable([replica for replica in barred_leaders if (replica[0], replica[1]) in keys])
     subjects = tuple(
-        f"{each.topic}-{each.partition}: {counted(sum(it.offsets for it in each.lost), 'offset')} "
-        f"between {each.lost[0].start_offset} and {each.lost[-1].end_offset - 1}"
-        for each in lost
+        f"{damage.topic}-{damage.partition}: "
+        f"{counted(sum(lost_range.offsets for lost_range in damage.lost), 'offset')} "
+        f"between {damage.lost[0].start_offset} and {damage.lost[-1].end_offset - 1}"
+        for damage in lost
     )
     advice = (
         "Restore the topic from a backup. Or give up only the damaged records: this command with `--execute`."
@@ -90,7 +97,10 @@ def truncated_records(evidence: Evidence) -> Iterator[Finding]:
     The copy of a truncation that an operator has ordered is an ordinary stray log.
     """
     copies = [
-        (each.broker, copy) for each in evidence.directories for copy in each.cuts if not copy.is_ordered
+        (directory.broker, copy)
+        for directory in evidence.directories
+        for copy in directory.cuts
+        if not copy.is_ordered
     ]
     if copies:
         partitions = counted(len({(copy.topic, copy.partition) for _, copy in copies}), "partition")

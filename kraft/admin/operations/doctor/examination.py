@@ -171,7 +171,7 @@ async def examine_cluster(
         is_hidden = HIDDEN_QUORUM in survey.hidden
         coverage.note(Source.QUORUM, [HIDDEN_QUORUM if is_hidden else survey.quorum.reason])
     coverage.note(Source.TOPICS, [HIDDEN_TOPICS] if survey.hides_topics else [])
-    if any(not each.replicas for topic in evidence.topics for each in topic.partitions):
+    if any(not partition.replicas for topic in evidence.topics for partition in topic.partitions):
         coverage.note(Source.REPLICAS, [UNKNOWN_REPLICAS])
     await target.open()
     coverage.note(Source.GROUPS, await hidden_groups(target))
@@ -187,7 +187,7 @@ def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:
     """The findings by severity. Within a severity, causes come before consequences."""
     evidence = mirror_rules.without_copied_readers(evidence)
     found = (finding for check in RULES.values() for finding in check.rule(evidence))
-    return tuple(sorted(found, key=lambda each: get_args(Severity).index(each.severity)))
+    return tuple(sorted(found, key=lambda finding: get_args(Severity).index(finding.severity)))
 
 
 async def _with_details(
@@ -200,7 +200,9 @@ async def _with_details(
     rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
         attempt(Source.WATCH, lambda: _count_rebalances(target, limits.observe_ms / 1000)),
         asyncio.gather(
-            attempt(Source.CONFIGS, lambda: topic_values(target, [it.name for it in topics], _TOPIC_KEYS)),
+            attempt(
+                Source.CONFIGS, lambda: topic_values(target, [topic.name for topic in topics], _TOPIC_KEYS)
+            ),
             attempt(Source.DISKS, lambda: list_log_dirs(target, replicas=False)),
             attempt(Source.FEATURES, lambda: list_features(target)),
             attempt(Source.TRANSACTIONS, lambda: hanging_in(target, topics, limits.transaction_age_ms)),
@@ -217,7 +219,9 @@ async def _with_details(
     if moves is None:
         coverage.skip(Source.MOVES)
     if configs:
-        evidence = replace(evidence, configs={each.name: each.values() for each in configs.resources})
+        evidence = replace(
+            evidence, configs={resource.name: resource.values() for resource in configs.resources}
+        )
     evidence = (
         await attempt(Source.QUEUES, lambda: _with_queues(target, evidence, groups, coverage)) or evidence
     )
@@ -239,12 +243,12 @@ async def _with_details(
 
 async def _with_damage(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
     """Add what each replica of a damaged partition lacks."""
-    damaged = {(log.topic, log.partition) for each in evidence.directories for log in each.damaged}
+    damaged = {(log.topic, log.partition) for directory in evidence.directories for log in directory.damaged}
     chosen = [
-        (topic, each)
+        (topic, partition)
         for topic in evidence.topics
-        for each in topic.partitions
-        if (topic.name, each.index) in damaged
+        for partition in topic.partitions
+        if (topic.name, partition.index) in damaged
     ]
     survey = await survey_damage(target, chosen)
     coverage.note(Source.DISKS, [error.reason for error in survey.failures.values()])
@@ -255,23 +259,23 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
     """Add the evidence that each reachable broker has for itself, the backup, mirrors and Iceberg tables."""
     attempt = coverage.attempt
     reachable = sorted(target.cluster.brokers.keys() - evidence.unreachable.keys())
-    if any(each.node_id not in reachable for each in evidence.overview.brokers):
+    if any(broker.node_id not in reachable for broker in evidence.overview.brokers):
         coverage.skip(Source.DISKS, Source.FEATURES, Source.CERTIFICATES, Source.AUTHORIZERS, Source.CLIENTS)
     presented = await asyncio.gather(
-        *(attempt(Source.CERTIFICATES, partial(read_certificate, target, each)) for each in reachable)
+        *(attempt(Source.CERTIFICATES, partial(read_certificate, target, broker)) for broker in reachable)
     )
     clients, loads = await asyncio.gather(
         attempt(Source.CLIENTS, lambda: ask_knowing_brokers(target, reachable, LIST_UNSUPPORTED_CLIENTS)),
         _loads(target, reachable, coverage),
     )
     coverage.note(Source.CLIENTS, clients.gaps if clients else ())
-    if any(each.node_id not in loads for each in evidence.overview.brokers):
+    if any(broker.node_id not in loads for broker in evidence.overview.brokers):
         coverage.skip(Source.LOAD)
     compared = reachable if len(reachable) > 1 else []
     authorizers = await has_authorizer(target, compared)
-    silent = (each for each in compared if each not in authorizers)
+    silent = (broker for broker in compared if broker not in authorizers)
     coverage.note(
-        Source.AUTHORIZERS, (f"broker {each} did not report whether it has ACLs" for each in silent)
+        Source.AUTHORIZERS, (f"broker {broker} did not report whether it has ACLs" for broker in silent)
     )
     backup = await attempt(
         Source.BACKUP, lambda: visible_status(target, min(reachable, default=None), asks_store=True)
@@ -284,17 +288,21 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
         coverage.skip(Source.BACKUP, Source.MIRRORS)
     return replace(
         evidence,
-        certificates=[each for each in presented if each is not None],
+        certificates=[certificate for certificate in presented if certificate is not None],
         authorizers=authorizers,
         loads=loads,
-        unsupported_clients=[it for each in clients.responses.values() for it in each] if clients else (),
+        unsupported_clients=[
+            client for broker_clients in clients.responses.values() for client in broker_clients
+        ]
+        if clients
+        else (),
         backup=backup or BackupStatus(),
         mirrors=mirrors.mirrors,
         iceberg_tables=iceberg.tables if iceberg else (),
         connectors=await check_connectors(
             target,
             evidence.topics,
-            [each.topic for each in (iceberg.tables if iceberg else ()) if each.is_captured],
+            [table.topic for table in (iceberg.tables if iceberg else ()) if table.is_captured],
         ),
     )
 
@@ -319,10 +327,12 @@ async def _with_queues(
     listed = await QueueReader(target).listed(groups or GroupList(()))
     unopened, unknown = await count_unopened(target, listed.queues, evidence.topics)
     read = {split_priority(name)[0] for queue in listed.queues for name in queue.topics}
-    keeping = (it for it in evidence.topics if evidence.configs.get(it.name, {}).get(KEEPS_TASKS) == "true")
+    keeping = (
+        topic for topic in evidence.topics if evidence.configs.get(topic.name, {}).get(KEEPS_TASKS) == "true"
+    )
     knows_all = coverage.has_all([Source.GROUPS])
     unread, uncounted = await count_records(
-        target, [each for each in keeping if knows_all and split_priority(each.name)[0] not in read]
+        target, [topic for topic in keeping if knows_all and split_priority(topic.name)[0] not in read]
     )
     coverage.note(Source.QUEUES, (*listed.gaps, *unknown, *uncounted))
     return replace(evidence, queues=listed.queues, unopened_priorities=unopened, topics_without_queues=unread)
@@ -341,8 +351,14 @@ async def _observed_groups(
     if not limits.observe_ms:
         coverage.skip(Source.WATCH)
     # A single offset whose record was not found may be a transaction's marker.
-    owned = (each for group in groups if group.type != SHARE for each in group.offsets if each.member_ids)
-    if any((each.lag or 0) > 1 and each.lag_ms is None for each in owned):
+    owned = (
+        partition
+        for group in groups
+        if group.type != SHARE
+        for partition in group.offsets
+        if partition.member_ids
+    )
+    if any((partition.lag or 0) > 1 and partition.lag_ms is None for partition in owned):
         coverage.note(Source.AGES, [UNKNOWN_AGES])
     return GroupList(tuple(groups), listed.gaps)
 
@@ -354,10 +370,10 @@ async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
     now = asyncio.get_running_loop().time
     began = now()
     pauses = max(_FEWEST_PAUSES, math.ceil(seconds / _LONGEST_PAUSE))
-    active = (await list_groups(target, lag=False, where=lambda each: each.is_active)).groups
-    brokers = {each.group_id: each.coordinator for each in active}
+    active = (await list_groups(target, lag=False, where=lambda group: group.is_active)).groups
+    brokers = {group.group_id: group.coordinator for group in active}
     coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, target.broker_timeout)
-    types = {each.group_id: each.type for each in active}
+    types = {group.group_id: group.type for group in active}
     latest: dict[str, Roster] = {}
     changes = Counter[str]()
     for sample in range(pauses + 1):
@@ -373,6 +389,8 @@ async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
 def _clock_skew(survey: Survey, began_ms: int, ended_ms: int) -> int:
     """Milliseconds by which the controller's time lies outside the local time span of the request."""
     theirs = (
-        -1 if isinstance(survey.quorum, Unknown) else max(each.last_fetch_ms for each in survey.quorum.voters)
+        -1
+        if isinstance(survey.quorum, Unknown)
+        else max(voter.last_fetch_ms for voter in survey.quorum.voters)
     )
     return 0 if theirs < 0 else theirs - min(max(theirs, began_ms), ended_ms)

@@ -107,7 +107,12 @@ class Evidence(msgspec.Struct, frozen=True):
     @property
     def mirrored_topics(self) -> set[str]:
         """The topics that are read-only."""
-        return {it.name for each in self.mirrors for it in each.topics if it.state is not MirrorState.STOPPED}
+        return {
+            topic.name
+            for mirror in self.mirrors
+            for topic in mirror.topics
+            if topic.state is not MirrorState.STOPPED
+        }
 
 
 def partly_covered(advice: str, covered: int, subjects: int, noun: str) -> str:

@@ -21,7 +21,9 @@ def broker_load(evidence: Evidence) -> Iterator[Finding]:
     """Finds the brokers that do not keep up with their work, or need more CPU for it than they should."""
     for broker_id, load in sorted(evidence.loads.items()):
         yield from load_findings(broker_id, load)
-    if slow := [each for each, load in sorted(evidence.loads.items()) if load.has_compiled_kernels is False]:
+    if slow := [
+        broker for broker, load in sorted(evidence.loads.items()) if load.has_compiled_kernels is False
+    ]:
         summary = (
             f"The record kernels of {counted(len(slow), 'broker')} are not compiled: "
             "compacted topics need several times the CPU, and other topics' records are only sampled."
@@ -29,7 +31,7 @@ def broker_load(evidence: Evidence) -> Iterator[Finding]:
         advice = (
             "Install a C compiler and Python's header files, reinstall kraft-node, and restart each broker."
         )
-        subjects = tuple(f"broker {each}" for each in slow)
+        subjects = tuple(f"broker {broker}" for broker in slow)
         yield Finding("uncompiled-kernels", "note", summary, subjects, advice, "kraft brokers list")
 
 
@@ -82,7 +84,7 @@ def _short_of_memory(broker_id: int, loop: LoopLoad) -> Finding:
 
 
 def _overloaded(broker_id: int, loop: LoopLoad) -> Finding:
-    busiest = sorted(loop.utilization.items(), key=lambda each: -each[1])[:3]
+    busiest = sorted(loop.utilization.items(), key=lambda part: -part[1])[:3]
     summary = (
         f"A broker is overloaded: queued requests wait {format_duration(loop.client_delay_ms)} to be "
         f"handled. Its time goes to {', '.join((f'{name} ({share:.0%})' for name, share in busiest))}."

@@ -37,7 +37,7 @@ def quorum(evidence: Evidence) -> Iterator[Finding]:
         yield Finding("no-quorum", "critical", summary, (), advice, "kraft cluster")
     if (state := evidence.overview.quorum) is None:
         return
-    if down := tuple(f"controller {each.node_id}" for each in state.voters if each.state == "down"):
+    if down := tuple(f"controller {voter.node_id}" for voter in state.voters if voter.state == "down"):
         summary = f"{counted(len(down), 'controller')} down: {state.spare_voters or 'no'} more may fail."
         yield Finding(
             "controller-down",
@@ -64,10 +64,10 @@ def quorum(evidence: Evidence) -> Iterator[Finding]:
 def brokers(evidence: Evidence) -> Iterator[Finding]:
     """Finds brokers that the controllers have fenced. Many brokers in one state share a finding."""
     for state, describe in (("fenced", _fenced), ("down", _down)):
-        alike = [each for each in evidence.overview.brokers if each.state == state]
-        for group in [alike] if len(alike) > MAX_NAMED_APART else ([each] for each in alike):
+        alike = [broker for broker in evidence.overview.brokers if broker.state == state]
+        for group in [alike] if len(alike) > MAX_NAMED_APART else ([broker] for broker in alike):
             summary, advice, command = describe(group)
-            subjects = tuple(f"broker {each.node_id}" for each in group)
+            subjects = tuple(f"broker {broker.node_id}" for broker in group)
             yield Finding(f"broker-{state}", "warning", summary, subjects, advice, command)
 
 
@@ -77,14 +77,14 @@ def _fenced(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
         summary = "A broker is running, but is not allowed to lead partitions."
         advice = "Check its log and its network to the controllers."
         return summary, advice, f"kraft brokers describe {group[0].node_id}"
-    where = shared_rack(each.rack for each in group)
+    where = shared_rack(broker.rack for broker in group)
     summary = f"{len(group)} brokers{where} are running, but are not allowed to lead partitions."
     return summary, "Check their logs and their network to the controllers.", "kraft brokers list"
 
 
 def _down(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
     """The summary, the advice and the command."""
-    replicas = sum(each.replicas for each in group)
+    replicas = sum(broker.replicas for broker in group)
     if len(group) == 1:
         summary = f"A broker with {counted(replicas, 'replica')} is down."
         advice = (
@@ -92,7 +92,7 @@ def _down(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
             "If it is permanently lost, empty it with `kraft brokers drain`, and unregister it."
         )
         return summary, advice, f"kraft brokers {'describe' if replicas else 'unregister'} {group[0].node_id}"
-    where = shared_rack(each.rack for each in group)
+    where = shared_rack(broker.rack for broker in group)
     summary = f"{len(group)} brokers{where} with {counted(replicas, 'replica')} are down."
     advice = (
         "Start the brokers, or check their network. "
@@ -104,9 +104,9 @@ def _down(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
 def addresses(evidence: Evidence) -> Iterator[Finding]:
     """Finds advertised addresses that lead nowhere, to another broker, or only to the client's machine."""
     live = {
-        each.node_id: each.address or ""
-        for each in evidence.overview.brokers
-        if each.state in ("up", "unreachable")
+        broker.node_id: broker.address or ""
+        for broker in evidence.overview.brokers
+        if broker.state in ("up", "unreachable")
     }
     is_remote = not evidence.bootstrap.startswith(_LOCAL_HOSTS)
     dead = []
@@ -149,35 +149,42 @@ def versions(evidence: Evidence) -> Iterator[Finding]:
             "kraft features list",
         )
         return
-    for each in evidence.features.features:
-        if each.level >= each.max_level:
+    for feature in evidence.features.features:
+        if feature.level >= feature.max_level:
             continue
-        summary = f"{each.name} is {each.level}, and the brokers support {each.max_level}."
+        summary = f"{feature.name} is {feature.level}, and the brokers support {feature.max_level}."
         advice = "Finalize the upgrade once you are sure that you will not roll back to the old version."
-        if each.name == "metadata.version":
+        if feature.name == "metadata.version":
             yield Finding(
-                "old-metadata-version", "note", summary, (), advice, f"kraft features upgrade {each.name}"
+                "old-metadata-version", "note", summary, (), advice, f"kraft features upgrade {feature.name}"
             )
-        elif each.name == "cluster.version":
+        elif feature.name == "cluster.version":
             yield Finding("upgrade-not-finalized", "note", summary, (), advice, "kraft features upgrade")
 
 
 def disks(evidence: Evidence) -> Iterator[Finding]:
     """Finds failed and nearly full disks."""
-    if failed := tuple(f"broker {each.broker} {each.path}" for each in evidence.directories if each.error):
+    if failed := tuple(
+        f"broker {directory.broker} {directory.path}" for directory in evidence.directories if directory.error
+    ):
         summary = f"{counted(len(failed), 'disk')} offline."
         advice = (
             "Repair the disk, and restart its broker. Replace it only if other replicas have the records."
         )
         yield Finding("disk-failed", "critical", summary, failed, advice, "kraft log-dirs")
     limit = evidence.limits.max_disk_percent
-    with_room = (each for each in evidence.directories if not each.is_full)
-    if full := [each for each in with_room if (each.used_share or 0) * 100 > limit]:
-        severity: Severity = "warning" if min(each.free or 0 for each in full) < MIN_FREE else "note"
-        subjects = tuple(
-            f"broker {each.broker} {each.path} ({format_size(each.free or 0)} free)" for each in full
+    with_room = (directory for directory in evidence.directories if not directory.is_full)
+    if full := [directory for directory in with_room if (directory.used_share or 0) * 100 > limit]:
+        severity: Severity = (
+            "warning" if min(directory.free or 0 for directory in full) < MIN_FREE else "note"
         )
-        effect = "stops its broker" if any(each.reserve is None for each in full) else "rejects writes"
+        subjects = tuple(
+            f"broker {directory.broker} {directory.path} ({format_size(directory.free or 0)} free)"
+            for directory in full
+        )
+        effect = (
+            "stops its broker" if any(directory.reserve is None for directory in full) else "rejects writes"
+        )
         summary = f"{counted(len(full), 'disk')} more than {limit} % full: a full disk {effect}."
         advice = "Add space, or move replicas away. A lower retention also frees space, but deletes records."
         yield Finding("disk-full", severity, summary, subjects, advice, "kraft topics list --sort size")
@@ -202,11 +209,11 @@ def missing_disks(evidence: Evidence) -> Iterator[Finding]:
 
 def reserves(evidence: Evidence) -> Iterator[Finding]:
     """Finds disks that have reached their reserve."""
-    if full := [each for each in evidence.directories if each.is_full]:
+    if full := [directory for directory in evidence.directories if directory.is_full]:
         subjects = tuple(
-            f"broker {each.broker} {each.path} ({format_size(each.free or 0)} free, "
-            f"reserve {format_size(each.reserve or 0)})"
-            for each in full
+            f"broker {directory.broker} {directory.path} ({format_size(directory.free or 0)} free, "
+            f"reserve {format_size(directory.reserve or 0)})"
+            for directory in full
         )
         summary = f"{counted(len(full), 'disk')} at the free space reserve: writes are rejected there."
         advice = (
@@ -219,13 +226,16 @@ def reserves(evidence: Evidence) -> Iterator[Finding]:
 
 def kafka_files(evidence: Evidence) -> Iterator[Finding]:
     """Finds the files that a takeover has kept. They are a warning on a disk that is short of space."""
-    if holders := [each for each in evidence.directories if each.kafka_size is not None]:
+    if holders := [directory for directory in evidence.directories if directory.kafka_size is not None]:
         limit = evidence.limits.max_disk_percent
-        is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
-        size = format_size(sum(each.kafka_size or 0 for each in holders))
+        is_short = any(
+            directory.is_full or (directory.used_share or 0) * 100 > limit for directory in holders
+        )
+        size = format_size(sum(directory.kafka_size or 0 for directory in holders))
         summary = f"Apache Kafka's files still hold {size} of records, which no deletion frees or erases."
         subjects = tuple(
-            f"broker {each.broker} {each.path} ({format_size(each.kafka_size or 0)})" for each in holders
+            f"broker {directory.broker} {directory.path} ({format_size(directory.kafka_size or 0)})"
+            for directory in holders
         )
         advice = "Once you are sure that you will not go back to Kafka, release the files on each node."
         severity: Severity = "warning" if is_short else "note"
@@ -236,20 +246,24 @@ def strays(evidence: Evidence) -> Iterator[Finding]:
     """Finds logs that belong to no replica. They are a warning on a disk that is short of space."""
     other_strays = (  # `damage_rules` names those
         replace(
-            each,
-            strays=each.strays - sum(not copy.is_ordered for copy in each.cuts),
-            stray_size=each.stray_size - sum(copy.size for copy in each.cuts if not copy.is_ordered),
+            directory,
+            strays=directory.strays - sum(not copy.is_ordered for copy in directory.cuts),
+            stray_size=directory.stray_size
+            - sum(copy.size for copy in directory.cuts if not copy.is_ordered),
         )
-        for each in evidence.directories
+        for directory in evidence.directories
     )
-    if holders := [each for each in other_strays if each.strays]:
+    if holders := [directory for directory in other_strays if directory.strays]:
         limit = evidence.limits.max_disk_percent
-        is_short = any(each.is_full or (each.used_share or 0) * 100 > limit for each in holders)
-        number = sum(each.strays for each in holders)
-        size = sum(each.stray_size for each in holders)
+        is_short = any(
+            directory.is_full or (directory.used_share or 0) * 100 > limit for directory in holders
+        )
+        number = sum(directory.strays for directory in holders)
+        size = sum(directory.stray_size for directory in holders)
         summary = f"{counted(number, 'stray log')} of {format_size(size)}, which no replica uses."
         subjects = tuple(
-            f"broker {each.broker} {each.path} ({format_size(each.stray_size)})" for each in holders
+            f"broker {directory.broker} {directory.path} ({format_size(directory.stray_size)})"
+            for directory in holders
         )
         advice = (
             "Remove them, unless the controllers were restored from a copy that lacks these topics. "
@@ -261,24 +275,25 @@ def strays(evidence: Evidence) -> Iterator[Finding]:
 
 def cordons(evidence: Evidence) -> Iterator[Finding]:
     """Finds cordoned log directories, which an operator may have forgotten."""
-    if found := [each for each in evidence.directories if each.is_cordoned]:
+    if found := [directory for directory in evidence.directories if directory.is_cordoned]:
         summary = f"{counted(len(found), 'disk')} cordoned: new replicas go elsewhere."
         advice = "Empty each disk with `kraft log-dirs move`, or uncordon it with `kraft log-dirs uncordon`."
-        subjects = tuple(f"broker {each.broker} {each.path}" for each in found)
+        subjects = tuple(f"broker {directory.broker} {directory.path}" for directory in found)
         yield Finding("disk-cordoned", "note", summary, subjects, advice, "kraft log-dirs")
 
 
 def certificates(evidence: Evidence) -> Iterator[Finding]:
     """Finds certificates of brokers that expire soon. A broker with an expired certificate is unreachable."""
     deadline = evidence.now_ms + evidence.limits.min_validity_ms
-    if due := [each for each in evidence.certificates if each.expires_ms < deadline]:
-        left = format_duration(max(0, min(each.expires_ms for each in due) - evidence.now_ms))
+    if due := [certificate for certificate in evidence.certificates if certificate.expires_ms < deadline]:
+        left = format_duration(max(0, min(certificate.expires_ms for certificate in due) - evidence.now_ms))
         summary = f"The certificate of {counted(len(due), 'broker')} expires soon, the first in {left}."
         subjects = tuple(
-            f"broker {each.broker} ({each.subject}, until {format_time(each.expires_ms, UTC)[:10]})"
-            for each in due
+            f"broker {certificate.broker} ({certificate.subject}, "
+            f"until {format_time(certificate.expires_ms, UTC)[:10]})"
+            for certificate in due
         )
-        if any((each.authority_expires_ms or deadline) < deadline for each in due):
+        if any((certificate.authority_expires_ms or deadline) < deadline for certificate in due):
             verb = "rollover"
             advice = (
                 "The certificate authority expires too, so a renewal does not help. Replace the "

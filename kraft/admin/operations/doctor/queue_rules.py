@@ -17,17 +17,17 @@ _KEEP: Final = f"On kraft-node, `kraft configs set --topic TOPIC {KEEPS_TASKS}=t
 
 def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
     """Finds queues whose tasks wait without a worker, and partitions whose oldest task stays unfinished."""
-    unattended = [each for each in evidence.queues if each.is_unattended]
+    unattended = [queue for queue in evidence.queues if queue.is_unattended]
     if unattended:
-        is_old = any((each.oldest_ms or 0) >= evidence.limits.stuck_after_ms for each in unattended)
+        is_old = any((queue.oldest_ms or 0) >= evidence.limits.stuck_after_ms for queue in unattended)
         yield _about(
             "queue-without-workers",
             "warning" if is_old else "note",
             f"{counted(len(unattended), 'queue')} with tasks, and without workers.",
-            {each.name: _backlog(each) for each in unattended},
+            {queue.name: _backlog(queue) for queue in unattended},
             "Start a worker, purge the queue, or delete an unused queue.",
         )
-    if stuck := _details(evidence, lambda each: each.stuck, _task):
+    if stuck := _details(evidence, lambda partition: partition.stuck, _task):
         watched = format_duration(evidence.limits.watch_ms)
         yield _about(
             "queue-task-stuck",
@@ -42,7 +42,7 @@ def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
 def retention(evidence: Evidence) -> Iterator[Finding]:
     """Finds unfinished tasks that were deleted, that retention is about to delete, or that hold it back."""
     configs = evidence.configs
-    if deleted := _details(evidence, lambda each: bool(each.deleted), _deletion):
+    if deleted := _details(evidence, lambda partition: bool(partition.deleted), _deletion):
         yield _about(
             "queue-tasks-deleted",
             "warning",
@@ -50,7 +50,9 @@ def retention(evidence: Evidence) -> Iterator[Finding]:
             deleted,
             f"Send the tasks again, unless they were purged. {_KEEP} up to retention.bytes.",
         )
-    if expiring := _details(evidence, lambda it: not _keeps(it, configs) and _used(it, configs) > 0.5, _task):
+    if expiring := _details(
+        evidence, lambda partition: not _keeps(partition, configs) and _used(partition, configs) > 0.5, _task
+    ):
         yield _about(
             "queue-tasks-expire",
             "warning",
@@ -58,7 +60,9 @@ def retention(evidence: Evidence) -> Iterator[Finding]:
             expiring,
             f"Add workers, or raise retention.ms. {_KEEP}.",
         )
-    if kept := _details(evidence, lambda it: _keeps(it, configs) and _used(it, configs) > 1, _task):
+    if kept := _details(
+        evidence, lambda partition: _keeps(partition, configs) and _used(partition, configs) > 1, _task
+    ):
         yield _about(
             "queue-tasks-kept",
             "warning",
@@ -73,7 +77,9 @@ def _details(
     evidence: Evidence, applies: Callable[[QueuePartition], bool], text: Callable[[QueuePartition], str]
 ) -> dict[str, str]:
     """The texts of the partitions that meet a condition, for each queue with such a partition."""
-    details = {each.name: "; ".join(map(text, filter(applies, each.partitions))) for each in evidence.queues}
+    details = {
+        queue.name: "; ".join(map(text, filter(applies, queue.partitions))) for queue in evidence.queues
+    }
     return {name: detail for name, detail in details.items() if detail}
 
 
@@ -112,7 +118,7 @@ def unopened_priorities(evidence: Evidence) -> Iterator[Finding]:
         for queue in evidence.queues
     }
     if unread := {name: detail for name, detail in unread.items() if detail}:
-        is_attended = any(each.workers for each in evidence.queues if each.name in unread)
+        is_attended = any(queue.workers for queue in evidence.queues if queue.name in unread)
         yield _about(
             "queue-priority-unread",
             "warning" if is_attended else "note",
@@ -125,8 +131,10 @@ def unopened_priorities(evidence: Evidence) -> Iterator[Finding]:
 
 def dead_letters(evidence: Evidence) -> Iterator[Finding]:
     """Finds dead letters that cannot be written, and dead letter topics with recent dead letters."""
-    topics = {each.name: each.dead_letters for each in evidence.queues if each.dead_letters}
-    if failing := {name: each.problem for name, each in topics.items() if each.problem}:
+    topics = {queue.name: queue.dead_letters for queue in evidence.queues if queue.dead_letters}
+    if failing := {
+        name: dead_letters.problem for name, dead_letters in topics.items() if dead_letters.problem
+    }:
         yield _about(
             "dead-letters-blocked",
             "warning",
@@ -136,7 +144,11 @@ def dead_letters(evidence: Evidence) -> Iterator[Finding]:
             "queues alter QUEUE --dead-letters TOPIC` prepares the topic, and has dead letters written with "
             "your permissions.",
         )
-    growing = {name: f"{each.recent:,} in {each.name}" for name, each in topics.items() if each.recent}
+    growing = {
+        name: f"{dead_letters.recent:,} in {dead_letters.name}"
+        for name, dead_letters in topics.items()
+        if dead_letters.recent
+    }
     if growing:
         yield _about(
             "dead-letters-grow",

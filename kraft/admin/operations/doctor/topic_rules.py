@@ -40,28 +40,30 @@ def replicas(evidence: Evidence) -> Iterator[Finding]:
         summary = "The partitions could not be listed: some may be offline."
         advice = "Check the network to the brokers. `kraft doctor --timeout 1m` waits longer."
         yield Finding("unknown-partitions", "warning", summary, (), advice, "kraft cluster")
-    adding = {each.key: each.adding for each in evidence.moves}
-    restoring = {each.name for each in evidence.backup.topics if each.is_restoring}
+    adding = {move.key: move.adding for move in evidence.moves}
+    restoring = {topic.name for topic in evidence.backup.topics if topic.is_restoring}
     explained = {(entry.topic, entry.partition) for entry in evidence.waiting_for_disks}  # by `disk-missing`
     overview = evidence.overview
-    worse = overview.under_replicated - sum(each.state == "under-replicated" for each in overview.lagging)
+    worse = overview.under_replicated - sum(
+        partition.state == "under-replicated" for partition in overview.lagging
+    )
     for state in CONSEQUENCES:
-        found = [each for each in evidence.overview.lagging if each.state == state]
+        found = [partition for partition in evidence.overview.lagging if partition.state == state]
         severity: Severity = "critical"
         if state == "offline":
             found = [entry for entry in found if (entry.topic, entry.partition) not in explained]
         elif state == "under-replicated":
             severity = "warning"
             found = [
-                each
-                for each in found
-                if set(each.lagging).difference(adding.get((each.topic, each.partition), ()))
-                and (each.down or each.topic not in restoring)
+                partition
+                for partition in found
+                if set(partition.lagging).difference(adding.get((partition.topic, partition.partition), ()))
+                and (partition.down or partition.topic not in restoring)
             ]
         if not found:
             continue
         advice, command = (_next_for_leaders if state == "offline" else _next_for_followers)(evidence, found)
-        subjects = tuple(f"{each.topic}-{each.partition}" for each in found)
+        subjects = tuple(f"{partition.topic}-{partition.partition}" for partition in found)
         summary = shortage_text(state, len(found), overview.partitions or 0, worse)
         yield Finding(state, severity, summary, subjects, advice, command)
 
@@ -69,25 +71,31 @@ def replicas(evidence: Evidence) -> Iterator[Finding]:
 def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> tuple[str, str]:
     """The advice and the command. An unclean election is named only where nothing else can help."""
     states = _states(evidence)
-    leaderless = [each for each in found if each.leader < 0]
-    steps = _steps_for_absent(states, {node for each in leaderless for node in each.replicas})
-    if leaders := {each.leader for each in found if each.leader >= 0}:
+    leaderless = [partition for partition in found if partition.leader < 0]
+    steps = _steps_for_absent(states, {node for partition in leaderless for node in partition.replicas})
+    if leaders := {partition.leader for partition in found if partition.leader >= 0}:
         steps.insert(
             0,
             f"This machine cannot reach {named_brokers(leaders)}: check process, address and network.",
         )
     stuck = [
-        each.topic
-        for each in leaderless
-        if "fenced" not in (own := {states.get(node) for node in each.replicas}) and own & _UNFENCED
+        partition.topic
+        for partition in leaderless
+        if "fenced" not in (own := {states.get(node) for node in partition.replicas}) and own & _UNFENCED
     ]
-    silent = {node for each in leaderless for node in each.replicas if states.get(node) == "unreachable"}
+    silent = {
+        node for partition in leaderless for node in partition.replicas if states.get(node) == "unreachable"
+    }
     if silent and not steps:
         steps = [f"This machine cannot reach {named_brokers(silent)}: check process, address and network."]
     steps = steps or ["All replicas are running: read the active controller's log."]
     # While a broker is registered, `broker-down` leads to a drain, which names the same steps.
-    registered = {each.node_id for each in evidence.overview.brokers if each.address}
-    orphans = [each for each in leaderless if each.replicas and registered.isdisjoint(each.replicas)]
+    registered = {broker.node_id for broker in evidence.overview.brokers if broker.address}
+    orphans = [
+        partition
+        for partition in leaderless
+        if partition.replicas and registered.isdisjoint(partition.replicas)
+    ]
     if orphans and not evidence.lacks_quorum and _live_count(evidence):
         steps.append(restart_empty_advice(orphans[0].replicas[0]))
     if not stuck or evidence.lacks_quorum:
@@ -99,33 +107,35 @@ def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> 
 def _next_for_followers(evidence: Evidence, found: Sequence[LaggingPartition]) -> tuple[str, str]:
     """The advice and the command, which name the broker that the lagging replicas have in common."""
     states = _states(evidence)
-    steps = _steps_for_absent(states, {node for each in found for node in each.lagging})
+    steps = _steps_for_absent(states, {node for partition in found for node in partition.lagging})
     live = [node for node, state in states.items() if state in _UNFENCED]
     links = {
-        (each.leader, node)
-        for each in found
-        for node in each.lagging
-        if node not in each.isr and node in live
+        (partition.leader, node)
+        for partition in found
+        for node in partition.lagging
+        if node not in partition.isr and node in live
     }
-    partitions = (each for topic in evidence.topics for each in topic.partitions)
+    partitions = (partition for topic in evidence.topics for partition in topic.partitions)
     suspects = unfollowed_leaders(partitions, live)
     blamed = sorted(suspects.keys() & {leader for leader, _ in links})
-    steps += (unfollowed_advice(each, suspects[each]).capitalize() for each in blamed)
+    steps += (unfollowed_advice(leader, suspects[leader]).capitalize() for leader in blamed)
     if rest := [link for link in links if link[0] not in suspects]:
-        leaders, followers = (named_brokers(each) for each in zip(*rest, strict=True))
+        leaders, followers = (named_brokers(broker_ids) for broker_ids in zip(*rest, strict=True))
         steps.append(
             f"The cluster is in contact with {followers}. "
             f"If the lag persists, check the disk there, and the network to {leaders}."
         )
-    if silent := {node for each in found for node in each.lagging if node in each.isr and node in live}:
+    if silent := {
+        node for partition in found for node in partition.lagging if node in partition.isr and node in live
+    }:
         steps.append(f"Check that {named_brokers(silent)} can be reached.")
     command = f"kraft brokers describe {blamed[0]}" if blamed else "kraft topics list --under-replicated"
     return " ".join(steps), command
 
 
 def _states(evidence: Evidence) -> dict[int, str]:
-    degraded = {each.broker: "degraded" for each in evidence.directories if each.error}
-    return {each.node_id: each.state for each in evidence.overview.brokers} | degraded
+    degraded = {directory.broker: "degraded" for directory in evidence.directories if directory.error}
+    return {broker.node_id: broker.state for broker in evidence.overview.brokers} | degraded
 
 
 def _steps_for_absent(states: dict[int, str], brokers: set[int]) -> list[str]:
@@ -137,13 +147,13 @@ def _steps_for_absent(states: dict[int, str], brokers: set[int]) -> list[str]:
     return [
         step.format(named_brokers(nodes))
         for state, step in steps.items()
-        if (nodes := [each for each in brokers if states.get(each) == state])
+        if (nodes := [broker for broker in brokers if states.get(broker) == state])
     ]
 
 
 def replication_factors(evidence: Evidence) -> Iterator[Finding]:
     """Finds topics with one replica, where the cluster has brokers for more."""
-    names = tuple(each.name for each in evidence.topics if _factor(each) == 1)
+    names = tuple(topic.name for topic in evidence.topics if _factor(topic) == 1)
     if names and _live_count(evidence) > 1:
         summary = f"{counted(len(names), 'topic')} with one replica: a lost disk loses records."
         advice = _growth_advice(evidence, "Add replicas.", names)
@@ -199,18 +209,21 @@ def unclean_elections(evidence: Evidence) -> Iterator[Finding]:
 
 def leaders(evidence: Evidence) -> Iterator[Finding]:
     """Finds leaders that have not returned to their preferred broker, and uneven assignments."""
-    live = [each for each in evidence.overview.brokers if each.state == "up"]
-    partitions = (each for topic in evidence.topics for each in topic.partitions)
+    live = [broker for broker in evidence.overview.brokers if broker.state == "up"]
+    partitions = (partition for topic in evidence.topics for partition in topic.partitions)
     displaced = Counter(
-        each.replicas[0]
-        for each in partitions
-        if each.replicas and each.leader not in (-1, each.replicas[0]) and each.replicas[0] in each.isr
+        partition.replicas[0]
+        for partition in partitions
+        if partition.replicas
+        and partition.leader not in (-1, partition.replicas[0])
+        and partition.replicas[0] in partition.isr
     )
-    if idle := [each for each in live if displaced[each.node_id] > MAX_DISPLACED * each.preferred]:
+    if idle := [broker for broker in live if displaced[broker.node_id] > MAX_DISPLACED * broker.preferred]:
         summary = f"{counted(displaced.total(), 'partition')} not led by the preferred replica."
-        idle.sort(key=lambda each: -displaced[each.node_id])
+        idle.sort(key=lambda broker: -displaced[broker.node_id])
         subjects = tuple(
-            f"broker {each.node_id} lacks {displaced[each.node_id]} of {each.preferred}" for each in idle
+            f"broker {broker.node_id} lacks {displaced[broker.node_id]} of {broker.preferred}"
+            for broker in idle
         )
         advice = (
             "Elect the preferred leaders. "
@@ -218,14 +231,14 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
         )
         yield Finding("uneven-leaders", "note", summary, subjects, advice, "kraft elect")
     # Racks and machines of different sizes force uneven replicas.
-    in_racks = any(each.rack or each.machine is not None for each in live)
-    is_uneven = _is_uneven([each.preferred for each in live]) or (
-        not in_racks and _is_uneven([each.replicas for each in live])
+    in_racks = any(broker.rack or broker.machine is not None for broker in live)
+    is_uneven = _is_uneven([broker.preferred for broker in live]) or (
+        not in_racks and _is_uneven([broker.replicas for broker in live])
     )
     if is_uneven and evidence.knows_moves and not evidence.moves:
         subjects = tuple(
-            f"broker {each.node_id} has {each.replicas} and is the preferred leader of {each.preferred}"
-            for each in _outliers_first(live)
+            f"broker {broker.node_id} has {broker.replicas} and is the preferred leader of {broker.preferred}"
+            for broker in _outliers_first(live)
         )
         summary = "Replicas or preferred leaders are spread unevenly."
         yield Finding(
@@ -237,22 +250,24 @@ def _outliers_first(brokers: Sequence[NodeOverview]) -> Sequence[NodeOverview]:
     """Order many brokers by their distance from the mean, since a screen shows only the first subjects."""
     if len(brokers) <= _ALWAYS_SHOWN:
         return brokers
-    replicas = fmean(each.replicas for each in brokers)
-    preferred = fmean(each.preferred for each in brokers)
-    return sorted(brokers, key=lambda each: -abs(each.replicas - replicas) - abs(each.preferred - preferred))
+    replicas = fmean(broker.replicas for broker in brokers)
+    preferred = fmean(broker.preferred for broker in brokers)
+    return sorted(
+        brokers, key=lambda broker: -abs(broker.replicas - replicas) - abs(broker.preferred - preferred)
+    )
 
 
 def racks(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions that span fewer racks than they could."""
-    known = {each.node_id: each.rack for each in evidence.overview.brokers}
+    known = {broker.node_id: broker.rack for broker in evidence.overview.brokers}
     available = len(set(known.values()))
     if not all(known.values()) or available < 2:
         return
     fewest: dict[str, int] = {}
     for topic in evidence.topics:
-        for each in topic.partitions:
-            spanned = len({known[broker] for broker in each.replicas})
-            if spanned < min(len(each.replicas), available):
+        for partition in topic.partitions:
+            spanned = len({known[broker] for broker in partition.replicas})
+            if spanned < min(len(partition.replicas), available):
                 fewest[topic.name] = min(spanned, fewest.get(topic.name, spanned))
     remedy = _spread(evidence, "Spread the replicas.", "rack")
     if names := tuple(name for name, spanned in fewest.items() if spanned == 1):
@@ -265,7 +280,7 @@ def racks(evidence: Evidence) -> Iterator[Finding]:
 
 def throttles(evidence: Evidence) -> Iterator[Finding]:
     """Finds throttles that a finished reassignment has left."""
-    moving = {each.topic for each in evidence.moves}
+    moving = {move.topic for move in evidence.moves}
     names = tuple(
         name
         for name, configs in evidence.configs.items()
@@ -278,11 +293,11 @@ def throttles(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _factor(topic: CachedTopic) -> int:
-    return min((len(each.replicas) for each in topic.partitions), default=0)
+    return min((len(partition.replicas) for partition in topic.partitions), default=0)
 
 
 def _live_count(evidence: Evidence) -> int:
-    return count_machines(each for each in evidence.overview.brokers if each.state in _UNFENCED)
+    return count_machines(broker for broker in evidence.overview.brokers if broker.state in _UNFENCED)
 
 
 def _spread(evidence: Evidence, advice: str, measure: str) -> tuple[str, str]:

@@ -31,9 +31,11 @@ async def idle_groups(
     target: Target, groups: Sequence[GroupDetails], idle_ms: int
 ) -> tuple[list[GroupDetails], tuple[str, ...]]:
     """The groups that are known to be idle for this long, and the gap if some groups may be."""
-    timed = [each for each in await with_idle_times(target, groups) if not each.is_active]
-    found = [each for each in timed if each.idle_ms is not None and each.idle_ms >= idle_ms]
-    unknown = sum(each.idle_ms is None or (each.idle_is_minimum and each.idle_ms < idle_ms) for each in timed)
+    timed = [group for group in await with_idle_times(target, groups) if not group.is_active]
+    found = [group for group in timed if group.idle_ms is not None and group.idle_ms >= idle_ms]
+    unknown = sum(
+        group.idle_ms is None or (group.idle_is_minimum and group.idle_ms < idle_ms) for group in timed
+    )
     gap = f"the last activity of {counted(unknown, 'group')} was not found in {OFFSETS_TOPIC}"
     return found, (gap,) if unknown else ()
 
@@ -45,7 +47,7 @@ async def with_idle_times(
 
     The search ends after about `max_records`. A group that was not found by then gets a minimum.
     """
-    idle = {each.group_id for each in groups if not each.is_active and each.type != SHARE}
+    idle = {details.group_id for details in groups if not details.is_active and details.type != SHARE}
     if not idle:
         return list(groups)
     try:

@@ -40,9 +40,9 @@ class RecordAges:
         lagging = _in_turns(groups)
         if not lagging:
             return list(groups)
-        topics = topics or await fetch_topics(self._target, (each.topic for each in lagging))
+        topics = topics or await fetch_topics(self._target, (progress.topic for progress in lagging))
         ids = {topic.name: topic.topic_id for topic in topics}
-        await self._look_up([each for each in lagging if each.topic in ids], topics, ids)
+        await self._look_up([progress for progress in lagging if progress.topic in ids], topics, ids)
         now_ms = self._clock.wall_ms()
 
         def aged(group: GroupDetails, partition: PartitionLag) -> PartitionLag:
@@ -52,7 +52,7 @@ class RecordAges:
             )
 
         return [
-            with_offsets(group, (aged(group, each) for each in group.offsets)) if group.lag else group
+            with_offsets(group, (aged(group, progress) for progress in group.offsets)) if group.lag else group
             for group in groups
         ]
 
@@ -61,7 +61,11 @@ class RecordAges:
     ) -> None:
         now = self._clock.monotonic()
         self._denied_at = {name: at for name, at in self._denied_at.items() if now - at < _FRESH_SECONDS}
-        self._known = {key: each for key, each in self._known.items() if now - each[1] < 5 * _FRESH_SECONDS}
+        self._known = {
+            key: remembered
+            for key, remembered in self._known.items()
+            if now - remembered[1] < 5 * _FRESH_SECONDS
+        }
 
         def is_known(partition: PartitionLag) -> bool:
             first, read_at = self._known.get((ids[partition.topic], _position(partition)), (None, 0.0))
@@ -69,11 +73,17 @@ class RecordAges:
                 return False
             return first.timestamp_ms is not None or first.offset >= (partition.end or 0)
 
-        wanted = [each for each in lagging if each.topic not in self._denied_at and not is_known(each)]
+        wanted = [
+            progress
+            for progress in lagging
+            if progress.topic not in self._denied_at and not is_known(progress)
+        ]
         # An offset that has not moved since the previous search goes first: its partition may be stuck.
-        wanted.sort(key=lambda each: _position(each) not in self._missed)
-        owned, unowned = ([each for each in wanted if bool(each.member_ids) is has] for has in (True, False))
-        ends = {_position(each): each.end or 0 for each in owned + unowned[:MAX_UNOWNED]}
+        wanted.sort(key=lambda progress: _position(progress) not in self._missed)
+        owned, unowned = (
+            [progress for progress in wanted if bool(progress.member_ids) is has] for has in (True, False)
+        )
+        ends = {_position(progress): progress.end or 0 for progress in owned + unowned[:MAX_UNOWNED]}
         search = UnreadSearch(self._target, topics, ends, self._max_bytes)
         await search.run()
         self._known.update({(ids[at.topic], at): (first, now) for at, first in search.found.items()})
@@ -106,10 +116,13 @@ def _needs_age(group: GroupDetails, partition: PartitionLag) -> bool:
 def _in_turns(groups: Sequence[GroupDetails]) -> list[PartitionLag]:
     """The lagging partitions: each group's largest lag, then each group's second largest, and so on."""
     ranked = (
-        sorted((each for each in group.offsets if _needs_age(group, each)), key=lambda each: -(each.lag or 0))
+        sorted(
+            (partition for partition in group.offsets if _needs_age(group, partition)),
+            key=lambda partition: -(partition.lag or 0),
+        )
         for group in groups
     )
-    return [each for turn in zip_longest(*ranked) for each in turn if each is not None]
+    return [partition for turn in zip_longest(*ranked) for partition in turn if partition is not None]
 
 
 def _position(partition: PartitionLag) -> LogPosition:

@@ -58,7 +58,9 @@ async def list_groups(
     responses, gaps = await ask_all_coordinators(
         target, CoordinatorType.GROUP, ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse
     )
-    found = {each.group_id: _listed(each, broker) for broker, got in responses.items() for each in got.groups}
+    found = {
+        group.group_id: _listed(group, broker) for broker, got in responses.items() for group in got.groups
+    }
     found |= await _with_states(target, [group for group in found.values() if not group.state])
     groups = [group for _, group in sorted(found.items()) if where is None or where(group)]
     if lag and groups:
@@ -74,7 +76,7 @@ async def find_group(target: Target, group_id: str) -> GroupDetails | None:
         group_id, ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse, lambda got: got.error_code
     )
     broker = coordinators.brokers[group_id]
-    found = [_listed(each, broker) for each in response.groups if each.group_id == group_id]
+    found = [_listed(group, broker) for group in response.groups if group.group_id == group_id]
     return (await _with_details(target, found, strict=True))[0] if found else None
 
 
@@ -83,7 +85,7 @@ async def describe_group(target: Target, group_id: str) -> GroupDetails:
     if group := await find_group(target, group_id):
         return group
     raise not_found(
-        "group", group_id, (each.group_id for each in (await list_groups(target, lag=False)).groups)
+        "group", group_id, (listed.group_id for listed in (await list_groups(target, lag=False)).groups)
     )
 
 
@@ -144,9 +146,11 @@ async def _with_details(
     detailed = []
     for group in groups:
         name = group.group_id
-        failures = [each.failures[name] for each in (rosters, stored) if name in each.failures]
+        failures = [answers.failures[name] for answers in (rosters, stored) if name in answers.failures]
         # A group may be deleted or converted after the listing.
-        gaps = tuple(each.reason for each in failures if each.code is not ErrorCode.GROUP_ID_NOT_FOUND)
+        gaps = tuple(
+            failure.reason for failure in failures if failure.code is not ErrorCode.GROUP_ID_NOT_FOUND
+        )
         roster = rosters.values.get(name) or Roster(group.state)
         offsets = stored.values.get(name, {})
         detailed.append(_combine(replace(group, gaps=gaps), roster, offsets, starts, ends))

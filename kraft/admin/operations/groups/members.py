@@ -49,7 +49,7 @@ async def fetch_rosters(coordinators: Coordinators, types: Mapping[str, str]) ->
     """The rosters of groups, whose `types` are given by id."""
     rosters: CoordinatorResults[Roster] = CoordinatorResults({}, {})
     for group_type in dict.fromkeys(types.values()):
-        ids = [group_id for group_id, each in types.items() if each == group_type]
+        ids = [group_id for group_id, its_type in types.items() if its_type == group_type]
         found = await _fetch_of_type(coordinators, ids, group_type)
         rosters.values.update(found.values)
         rosters.failures.update(found.failures)
@@ -73,13 +73,13 @@ def _classic_rosters(response: DescribeGroupsResponse) -> Iterator[tuple[str, in
     for group in response.groups:
         members = tuple(
             GroupMember(
-                each.member_id,
-                each.group_instance_id,
-                each.client_id,
-                each.client_host.removeprefix("/"),
-                _classic_assignment(group.protocol_type, each.member_assignment),
+                member.member_id,
+                member.group_instance_id,
+                member.client_id,
+                member.client_host.removeprefix("/"),
+                _classic_assignment(group.protocol_type, member.member_assignment),
             )
-            for each in group.members
+            for member in group.members
         )
         yield group.group_id, group.error_code, Roster(group.group_state, group.protocol_data, None, members)
 
@@ -101,13 +101,13 @@ def _modern_rosters(
     for group in response.groups:
         members = tuple(
             GroupMember(
-                each.member_id,
-                getattr(each, "instance_id", None),  # share groups have no static members
-                each.client_id,
-                each.client_host.removeprefix("/"),
-                {t.topic_name: tuple(sorted(t.partitions)) for t in each.assignment.topic_partitions},
+                member.member_id,
+                getattr(member, "instance_id", None),  # share groups have no static members
+                member.client_id,
+                member.client_host.removeprefix("/"),
+                {t.topic_name: tuple(sorted(t.partitions)) for t in member.assignment.topic_partitions},
             )
-            for each in group.members
+            for member in group.members
         )
         roster = Roster(group.group_state, group.assignor_name, group.group_epoch, members)
         yield group.group_id, group.error_code, roster

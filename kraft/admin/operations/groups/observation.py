@@ -44,12 +44,12 @@ async def observe_groups(
     suspects: _Suspects = {}
     if observe_ms:
         for group in aged:
-            for each in group.offsets:
-                is_cleared = history is not None and history.has_seen_progress(group, each)
+            for partition in group.offsets:
+                is_cleared = history is not None and history.has_seen_progress(group, partition)
                 if not is_cleared and may_be_stuck(
-                    group, each, (each.lag_ms or 0) + observe_ms, stuck_after_ms
+                    group, partition, (partition.lag_ms or 0) + observe_ms, stuck_after_ms
                 ):
-                    suspects.setdefault(group.group_id, set()).add((each.topic, each.partition))
+                    suspects.setdefault(group.group_id, set()).add((partition.topic, partition.partition))
     if suspects and on_watch is not None:
         on_watch()
     stuck, unknown = await _standing_still(target, aged, suspects, observe_ms / 1000)
@@ -58,7 +58,10 @@ async def observe_groups(
         if (reason := unknown.get(group.group_id)) is not None:
             return replace(group, gaps=(*group.gaps, f"a group could not be watched for commits: {reason}"))
         keys = stuck[group.group_id]
-        offsets = (replace(each, stuck=(each.topic, each.partition) in keys) for each in group.offsets)
+        offsets = (
+            replace(partition, stuck=(partition.topic, partition.partition) in keys)
+            for partition in group.offsets
+        )
         return with_offsets(group, offsets)
 
     return [marked(group) if group.group_id in stuck else group for group in aged]
@@ -81,8 +84,11 @@ async def _standing_still(
         latest = await fetch_offsets(coordinators, {name: by_name[name].type for name in suspects})
         unknown = {name: error.reason for name, error in latest.failures.items()}
         for name, stored in latest.values.items():
-            now_at = {key: each.offset for key, each in stored.items()}
-            before = {(each.topic, each.partition): each.committed for each in by_name[name].offsets}
+            now_at = {key: stored_offset.offset for key, stored_offset in stored.items()}
+            before = {
+                (partition.topic, partition.partition): partition.committed
+                for partition in by_name[name].offsets
+            }
             moved = [key for key, offset in before.items() if now_at.get(key) != offset]
             suspects[name] -= served_partitions(by_name[name], moved)
         suspects = {name: keys for name, keys in suspects.items() if keys}

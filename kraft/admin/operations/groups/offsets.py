@@ -96,9 +96,9 @@ async def commit_offsets(
         ApiKey.OFFSET_COMMIT,
         OffsetCommitRequest(group_id, -1, "", None, -1, topics),
         OffsetCommitResponse,
-        lambda got: _first_retriable(each.error_code for each in got.results),
+        lambda got: _first_retriable(result.error_code for result in got.results),
     )
-    _check_all({f"{each.topic}-{each.partition}": each.error_code for each in response.results})
+    _check_all({f"{result.topic}-{result.partition}": result.error_code for result in response.results})
 
 
 async def alter_share_offsets(target: Target, group_id: str, offsets: Mapping[PartitionKey, int]) -> None:
@@ -153,7 +153,7 @@ async def delete_share_offsets(target: Target, group_id: str, topics: Iterable[s
         DeleteShareGroupOffsetsResponse,
         lambda got: got.error_code,
     )
-    _check_all({each.topic_name: each.error_code for each in response.responses})
+    _check_all({result.topic_name: result.error_code for result in response.responses})
 
 
 def _by_topic(partitions: Iterable[PartitionKey]) -> dict[str, list[int]]:
@@ -181,14 +181,14 @@ def _check_all(codes: Mapping[str, int]) -> None:
 def _committed(response: OffsetFetchResponse) -> Iterator[tuple[str, int, StoredOffsets]]:
     for group in response.groups:
         offsets = {
-            (topic.name, each.partition_index): StoredOffset(
-                each.committed_offset,
-                metadata=each.metadata or "",
-                leader_epoch=_known(each.committed_leader_epoch),
+            (topic.name, partition.partition_index): StoredOffset(
+                partition.committed_offset,
+                metadata=partition.metadata or "",
+                leader_epoch=_known(partition.committed_leader_epoch),
             )
             for topic in group.topics
-            for each in topic.partitions
-            if each.committed_offset >= 0
+            for partition in topic.partitions
+            if partition.committed_offset >= 0
         }
         yield group.group_id, group.error_code, offsets
 
@@ -196,7 +196,10 @@ def _committed(response: OffsetFetchResponse) -> Iterator[tuple[str, int, Stored
 def _shared(response: DescribeShareGroupOffsetsResponse) -> Iterator[tuple[str, int, StoredOffsets]]:
     for group in response.groups:
         partitions = {(t.topic_name, p.partition_index): p for t in group.topics for p in t.partitions}
-        code = next((each.error_code for each in partitions.values() if each.error_code), group.error_code)
+        code = next(
+            (partition.error_code for partition in partitions.values() if partition.error_code),
+            group.error_code,
+        )
         offsets = {key: StoredOffset(_known(p.start_offset), _known(p.lag)) for key, p in partitions.items()}
         yield group.group_id, code, offsets
 

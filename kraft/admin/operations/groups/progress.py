@@ -92,14 +92,14 @@ def with_lag(partition: PartitionLag) -> PartitionLag:
 def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> GroupDetails:
     """The group with these partitions, their totals, and the notes."""
     offsets = tuple(map(_with_note, partitions))
-    lags = [each.lag for each in offsets if each.lag is not None]
+    lags = [partition.lag for partition in offsets if partition.lag is not None]
     # Without a gap, a missing end means that the partition was deleted.
     lacks_lag = bool(group.gaps) and any(map(_lacks_lag, offsets))
-    lacks_age = lacks_lag or any(each.lag and each.lag_ms is None for each in offsets)
-    age = largest_age((each.lag_ms for each in offsets), lacks_some=lacks_age)
-    stuck = sum(each.stuck for each in offsets)
-    beyond = sum(each.beyond_end > 0 for each in offsets)
-    deleted = sum(each.deleted for each in offsets)
+    lacks_age = lacks_lag or any(partition.lag and partition.lag_ms is None for partition in offsets)
+    age = largest_age((partition.lag_ms for partition in offsets), lacks_some=lacks_age)
+    stuck = sum(partition.stuck for partition in offsets)
+    beyond = sum(partition.beyond_end > 0 for partition in offsets)
+    deleted = sum(partition.deleted for partition in offsets)
     notes = {
         f"{counted(stuck, 'partition')} stuck": stuck,
         f"{deleted:,} deleted unread": deleted,
@@ -107,7 +107,7 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     }
     return replace(
         group,
-        topics=tuple(dict.fromkeys(each.topic for each in offsets)),
+        topics=tuple(dict.fromkeys(partition.topic for partition in offsets)),
         offsets=offsets,
         lag=sum(lags) if lags else None,
         lag_is_partial=bool(lags) and lacks_lag,
@@ -122,7 +122,7 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
 
 def largest_age(ages: Iterable[int | None], *, lacks_some: bool) -> int | None:
     """The largest known age. If it `lacks_some`, the age is a lower bound, and 0 would say nothing."""
-    largest = max((each for each in ages if each is not None), default=None)
+    largest = max((age for age in ages if age is not None), default=None)
     return None if lacks_some and not largest else largest
 
 
@@ -132,7 +132,7 @@ def _lacks_lag(partition: PartitionLag) -> bool:
 
 def within_topic(group: GroupDetails, topic: str) -> GroupDetails:
     """The group with the partitions and totals of one topic."""
-    return with_offsets(group, (each for each in group.offsets if each.topic == topic))
+    return with_offsets(group, (partition for partition in group.offsets if partition.topic == topic))
 
 
 def _with_note(partition: PartitionLag) -> PartitionLag:

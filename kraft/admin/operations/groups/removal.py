@@ -30,7 +30,7 @@ _DELETE: Final = CoordinatorQuery(
     ApiKey.DELETE_GROUPS,
     DeleteGroupsRequest,
     DeleteGroupsResponse,
-    lambda response: [(each.group_id, each.error_code, None) for each in response.results],
+    lambda response: [(result.group_id, result.error_code, None) for result in response.results],
 )
 
 
@@ -65,7 +65,9 @@ async def plan_group_deletion(target: Target, group_ids: Sequence[str]) -> Group
     groups = [known.get(name) or await describe_group(target, name) for name in wanted]
     for group in groups:
         require_inactive(group)
-    return GroupDeletionPlan(tuple(groups), tuple(it for each in groups for it in deletion_warnings(each)))
+    return GroupDeletionPlan(
+        tuple(groups), tuple(warning for group in groups for warning in deletion_warnings(group))
+    )
 
 
 async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
@@ -74,7 +76,7 @@ async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
     The error for a refused group counts the groups that were deleted.
     """
     shown = {group.group_id: _commits(group) for group in plan.groups}
-    for group in (await list_groups(target, where=lambda each: each.group_id in shown)).groups:
+    for group in (await list_groups(target, where=lambda group: group.group_id in shown)).groups:
         if not _commits(group) <= shown[group.group_id]:
             reason = f"group {group.group_id!r} has committed offsets since the preview"
             raise OperationError(FailureKind.CONFLICT, reason, "Nothing was deleted. Make a new preview.")
@@ -86,7 +88,11 @@ async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
 
 
 def _commits(group: GroupDetails) -> set[tuple[str, int, int]]:
-    return {(each.topic, each.partition, at) for each in group.offsets if (at := each.committed) is not None}
+    return {
+        (partition.topic, partition.partition, at)
+        for partition in group.offsets
+        if (at := partition.committed) is not None
+    }
 
 
 async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[str]) -> OffsetDeletionPlan:
@@ -96,8 +102,8 @@ async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[s
         if topic not in group.topics:
             reason = f"group {group_id!r} has no offsets in topic {topic!r}"
             raise OperationError(FailureKind.NOT_FOUND, reason, suggestion(topic, group.topics) or _SEE_GROUP)
-    offsets = tuple(each for each in group.offsets if each.topic in topics)
-    if any(each.member_ids for each in offsets):
+    offsets = tuple(partition for partition in group.offsets if partition.topic in topics)
+    if any(partition.member_ids for partition in offsets):
         require_inactive(group)
     return OffsetDeletionPlan(group_id, group.type, offsets, deletion_warnings(group, topics))
 
@@ -105,9 +111,13 @@ async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[s
 async def apply_offset_deletion(target: Target, plan: OffsetDeletionPlan) -> None:
     """Delete the offsets. The group keeps its offsets in other topics."""
     if plan.type == SHARE:
-        await delete_share_offsets(target, plan.group_id, sorted({each.topic for each in plan.offsets}))
+        await delete_share_offsets(
+            target, plan.group_id, sorted({partition.topic for partition in plan.offsets})
+        )
     else:
-        await delete_offsets(target, plan.group_id, [(each.topic, each.partition) for each in plan.offsets])
+        await delete_offsets(
+            target, plan.group_id, [(partition.topic, partition.partition) for partition in plan.offsets]
+        )
 
 
 async def plan_member_removal(
@@ -122,7 +132,9 @@ async def plan_member_removal(
         )
     if not group.members:
         raise OperationError(FailureKind.NOT_FOUND, f"group {group_id!r} has no members", _SEE_GROUP)
-    known = {name: each for each in group.members for name in (each.member_id, each.instance_id) if name}
+    known = {
+        name: member for member in group.members for name in (member.member_id, member.instance_id) if name
+    }
     chosen = {}
     for name in known if members is None else matching("member", members, known):
         if name not in known:
@@ -134,8 +146,8 @@ async def plan_member_removal(
 async def apply_member_removal(target: Target, plan: MemberRemovalPlan) -> None:
     """Remove the members, unless they have left. A consumer that still runs joins again."""
     leaving = [
-        LeaveGroupRequest.MemberIdentity(each.member_id, each.instance_id, "removed by an administrator")
-        for each in plan.members
+        LeaveGroupRequest.MemberIdentity(member.member_id, member.instance_id, "removed by an administrator")
+        for member in plan.members
     ]
     response = await Coordinators(target, CoordinatorType.GROUP).ask_one(
         plan.group_id,
@@ -144,7 +156,9 @@ async def apply_member_removal(target: Target, plan: MemberRemovalPlan) -> None:
         LeaveGroupResponse,
         lambda got: got.error_code,
     )
-    staying = [each for each in response.members if each.error_code not in (0, ErrorCode.UNKNOWN_MEMBER_ID)]
+    staying = [
+        member for member in response.members if member.error_code not in (0, ErrorCode.UNKNOWN_MEMBER_ID)
+    ]
     if staying:
         done = f"{len(leaving) - len(staying)} of {len(leaving)} members were removed"
         raise refusal(staying[0].error_code, f"member {staying[0].member_id!r} stays; {done}", _SEE_GROUP)

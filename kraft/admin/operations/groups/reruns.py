@@ -33,8 +33,12 @@ def _finished_tasks(counts: Iterable[int | None]) -> str:
 
 def reruns_without_state(group: GroupDetails, topics: Collection[str] | None = None) -> str:
     """The tasks that run again if the group loses its state in `topics`, in words. Empty without any."""
-    chosen = (each for each in group.offsets if topics is None or each.topic in topics)
-    return _finished_tasks(_finished_from(it, it.start or 0) for it in chosen) if group.type == SHARE else ""
+    chosen = (partition for partition in group.offsets if topics is None or partition.topic in topics)
+    return (
+        _finished_tasks(_finished_from(partition, partition.start or 0) for partition in chosen)
+        if group.type == SHARE
+        else ""
+    )
 
 
 def deletion_warnings(group: GroupDetails, topics: Collection[str] | None = None) -> tuple[str, ...]:
@@ -49,10 +53,14 @@ def deletion_warnings(group: GroupDetails, topics: Collection[str] | None = None
 
 def reset_warnings(group: GroupDetails, changes: Iterable[OffsetChange]) -> tuple[str, ...]:
     """The warning before a reset."""
-    before = {(each.topic, each.partition): each for each in group.offsets if group.type == SHARE}
+    before = {
+        (partition.topic, partition.partition): partition
+        for partition in group.offsets
+        if group.type == SHARE
+    }
     tasks = _finished_tasks(
-        _finished_from(before[key], each.new)
-        for each in changes
-        if (key := (each.topic, each.partition)) in before and each.new < each.end
+        _finished_from(before[key], change.new)
+        for change in changes
+        if (key := (change.topic, change.partition)) in before and change.new < change.end
     )
     return (f"The workers will run {tasks} again.",) if tasks else ()

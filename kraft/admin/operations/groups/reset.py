@@ -75,8 +75,8 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         group_id,
         active=group is not None and group.is_active,
         changes=changes,
-        replayed=sum(max(0, -each.distance) for each in changes),
-        skipped=sum(max(0, each.distance) for each in changes),
+        replayed=sum(max(0, -planned.distance) for planned in changes),
+        skipped=sum(max(0, planned.distance) for planned in changes),
         warnings=_warnings(group, changes, len(chosen)),
         topic_ids=_topic_ids(described),
     )
@@ -88,12 +88,14 @@ async def apply_reset(target: Target, plan: ResetPlan) -> ResetPlan:
     if group is not None:
         require_inactive(group)
     current = _current_offsets(group)
-    moved = any(current.get((each.topic, each.partition)) != each.current for each in plan.changes)
+    moved = any(current.get((change.topic, change.partition)) != change.current for change in plan.changes)
     if moved or _topic_ids(await fetch_topics(target, plan.topic_ids)) != plan.topic_ids:
         reason = "the group's offsets or topics have changed since the preview"
         raise OperationError(FailureKind.CONFLICT, reason, "Nothing was reset. Preview the reset again.")
     write = alter_share_offsets if group is not None and group.type == SHARE else commit_offsets
-    await write(target, plan.group_id, {(each.topic, each.partition): each.new for each in plan.changes})
+    await write(
+        target, plan.group_id, {(change.topic, change.partition): change.new for change in plan.changes}
+    )
     return plan
 
 
@@ -103,7 +105,11 @@ def saved_offsets(group: GroupDetails) -> ToSaved:
 
 
 def _current_offsets(group: GroupDetails | None) -> dict[PartitionKey, int | None]:
-    return {(each.topic, each.partition): each.committed for each in group.offsets} if group else {}
+    return (
+        {(partition.topic, partition.partition): partition.committed for partition in group.offsets}
+        if group
+        else {}
+    )
 
 
 def _topic_ids(topics: Sequence[CachedTopic]) -> dict[str, str]:
@@ -137,7 +143,7 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
             "All records from the new offsets on are delivered, as the new lag shows."
         )
         warnings += reset_warnings(group, changes)
-    if clamped := sum(each.clamped for each in changes):
+    if clamped := sum(change.clamped for change in changes):
         warnings.append(
             f"The target is outside the log in {clamped} of {chosen} partitions. The nearest offset is used."
         )

@@ -35,7 +35,7 @@ def served_partitions(group: GroupDetails, moved: Collection[PartitionKey]) -> s
     """
     if group.type == SHARE or not moved:
         return set(moved)
-    owners = {(each.topic, each.partition): each.member_ids for each in group.offsets}
+    owners = {(partition.topic, partition.partition): partition.member_ids for partition in group.offsets}
     working = {member for key in moved for member in owners.get(key, ())}
     return {*moved, *(key for key, members in owners.items() if not working.isdisjoint(members))}
 
@@ -63,34 +63,36 @@ class StallTracker:
     def take(self, groups: Iterable[GroupDetails], now_ms: int) -> None:
         """Add a sample. `now_ms` is monotonic. A partition that a few samples lack keeps its wait."""
         known = self._waits
-        self._waits = {key: each for key, each in known.items() if now_ms - each.seen_ms < self._limit_ms}
+        self._waits = {key: wait for key, wait in known.items() if now_ms - wait.seen_ms < self._limit_ms}
         for group in groups:
             moved = [
-                (each.topic, each.partition)
-                for each in group.offsets
-                if (old := known.get((group.group_id, each.topic, each.partition))) is not None
-                and each.committed not in (None, old.offset)
+                (partition.topic, partition.partition)
+                for partition in group.offsets
+                if (old := known.get((group.group_id, partition.topic, partition.partition))) is not None
+                and partition.committed not in (None, old.offset)
             ]
             served = served_partitions(group, moved)
-            for each in group.offsets:
-                if each.committed is None or each.lag is None:
+            for partition in group.offsets:
+                if partition.committed is None or partition.lag is None:
                     continue
-                key = (group.group_id, each.topic, each.partition)
-                runs = group.is_active and each.lag > 0
+                key = (group.group_id, partition.topic, partition.partition)
+                runs = group.is_active and partition.lag > 0
                 old = known.get(key)
-                if old is not None and key[1:] not in served and each.lag:
+                if old is not None and key[1:] not in served and partition.lag:
                     watched_ms = old.watched_ms + (now_ms - old.seen_ms if runs and old.is_running else 0)
-                    self._waits[key] = _Wait(each.committed, watched_ms, old.is_whole, runs, now_ms)
+                    self._waits[key] = _Wait(partition.committed, watched_ms, old.is_whole, runs, now_ms)
                 else:
-                    self._waits[key] = _Wait(each.committed, 0, key in self._waits or not runs, runs, now_ms)
+                    self._waits[key] = _Wait(
+                        partition.committed, 0, key in self._waits or not runs, runs, now_ms
+                    )
 
     def marked(self, group: GroupDetails) -> GroupDetails:
         """The group with its stuck partitions marked."""
-        stuck = [self._is_stuck(group, each) for each in group.offsets]
+        stuck = [self._is_stuck(group, partition) for partition in group.offsets]
         if not any(stuck):
             return group
         pairs = zip(group.offsets, stuck, strict=True)
-        return with_offsets(group, (replace(each, stuck=is_stuck) for each, is_stuck in pairs))
+        return with_offsets(group, (replace(partition, stuck=is_stuck) for partition, is_stuck in pairs))
 
     def has_seen_progress(self, group: GroupDetails, partition: PartitionLag) -> bool:
         """Whether the samples show that a partition's wait is too short for the mark."""

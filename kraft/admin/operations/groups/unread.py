@@ -85,7 +85,7 @@ class UnreadSearch:
         for _ in range(MAX_ROUNDS):
             if not self._open or self._bytes_left <= 0 or now() > deadline:
                 break
-            await self._round(committed_only=not all(each.is_undecided for each in self._open.values()))
+            await self._round(committed_only=not all(search.is_undecided for search in self._open.values()))
 
     async def _round(self, *, committed_only: bool) -> None:
         wanted: dict[int, list[FetchPartition]] = {}
@@ -95,12 +95,18 @@ class UnreadSearch:
                 room -= search.size
                 partition = FetchPartition(name, index, -1, search.next_offset, -1, -1, search.size)
                 wanted.setdefault(search.leader, []).append(partition)
-        requests = {leader: _request(each, committed_only) for leader, each in wanted.items()}
+        requests = {leader: _request(partitions, committed_only) for leader, partitions in wanted.items()}
         asked = await ask_brokers(self._target, ApiKey.FETCH, requests, FetchResponse)
         results = {
-            (each.topic, each.partition): each for got in asked.responses.values() for each in got.results
+            (answer.topic, answer.partition): answer
+            for got in asked.responses.values()
+            for answer in got.results
         }
-        for key in ((str(each.topic), each.partition) for led in wanted.values() for each in led):
+        for key in (
+            (str(asked_partition.topic), asked_partition.partition)
+            for led in wanted.values()
+            for asked_partition in led
+        ):
             result = results.get(key)
             if result is not None and result.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 self.denied.add(key[0])
@@ -144,5 +150,5 @@ class UnreadSearch:
 
 
 def _request(partitions: list[FetchPartition], committed_only: bool) -> FetchRequest:
-    size = min(sum(each.max_bytes for each in partitions), 2**31 - 1)
+    size = min(sum(partition.max_bytes for partition in partitions), 2**31 - 1)
     return FetchRequest(-1, 0, 0, size, int(committed_only), 0, -1, partitions, [], "")

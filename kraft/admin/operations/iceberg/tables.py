@@ -94,7 +94,7 @@ async def list_tables(target: Target, broker_id: int | None = None) -> IcebergTa
         lags[name] += max(0, ends.offsets[key] - max(starts.offsets[key], offsets[name].get(partition, 0)))
     for name, _ in (*starts.failures, *ends.failures):
         lags.pop(name, None)
-    tables = (_table(it, lags.get(it.topic)) for it in statuses)
+    tables = (_table(status, lags.get(status.topic)) for status in statuses)
     return IcebergTables(tuple(tables), tuple(dict.fromkeys((*starts.gaps, *ends.gaps))))
 
 

@@ -97,7 +97,7 @@ async def apply_queue_plan(target: Target, plan: QueuePlan) -> None:
         await alter_configs(target, ConfigScope.TOPIC, {plan.opened_topic: _OPEN})
     await apply_config_change(target, ConfigPlan(ConfigScope.GROUP, plan.settings))
     if plan.starts:
-        offsets = {(each.topic, each.partition): each.new for each in plan.starts}
+        offsets = {(change.topic, change.partition): change.new for change in plan.starts}
         await alter_share_offsets(target, plan.name, offsets)
 
 
@@ -105,9 +105,9 @@ async def plan_purge(target: Target, name: str) -> PurgePlan:
     """Preview a reset to the end of each partition. Apply `reset` with `apply_reset`."""
     group = await share_group(target, name)
     require_no_workers(group)
-    unopened = [each.name for each in unopened_priorities(group.topics, await fetch_topics(target))]
+    unopened = [topic.name for topic in unopened_priorities(group.topics, await fetch_topics(target))]
     reset = await plan_reset(target, name, ToTime(LATEST), [*group.topics, *unopened] if unopened else ())
-    unread = sum(each.end - each.start for each in reset.changes if each.topic in unopened)
+    unread = sum(change.end - change.start for change in reset.changes if change.topic in unopened)
     return PurgePlan(name, None if group.lag is None else group.lag + unread, reset)
 
 
@@ -135,10 +135,12 @@ async def _plan_settings(
     plan = QueuePlan(name, (await plan_config_change(target, ConfigScope.GROUP, [name], settings)).changes)
     if dead_letter_topic is None:
         return plan
-    names = [dead_letter_topic, *(each.partition(":")[0] for each in topics)]
+    names = [dead_letter_topic, *(topic.partition(":")[0] for topic in topics)]
     values, _ = await resource_values(target, ConfigScope.TOPIC, names, [TAKES_DEAD_LETTERS, _MAX_BYTES])
     if not await fetch_topics(target, [dead_letter_topic]):
-        sizes = [int(each[_MAX_BYTES]) for each in values.values() if _MAX_BYTES in each]
+        sizes = [
+            int(topic_configs[_MAX_BYTES]) for topic_configs in values.values() if _MAX_BYTES in topic_configs
+        ]
         room = {_MAX_BYTES: str(min(max(sizes) + _HEADER_BYTES, 2**31 - 1))} if sizes else {}
         configs = _OPEN | _LASTING | room
         trial = await create_topic(target, dead_letter_topic, configs=configs, validate_only=True)
@@ -162,7 +164,7 @@ async def _check_dead_letter_name(target: Target, queue: str, name: str, topics:
             f"a dead letter topic's name must begin with {prefix!r}" if name else "the topic's name is empty"
         )
         raise invalid(reason, example)
-    if name in (each.partition(":")[0] for each in topics):
+    if name in (topic.partition(":")[0] for topic in topics):
         raise invalid(
             f"the queue reads {name}, and would get its own dead letters as tasks", "Name another topic."
         )

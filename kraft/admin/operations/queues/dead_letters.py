@@ -128,9 +128,9 @@ async def latest_dead_letters(target: Target, queue: str, last: int, max_text: i
 
 def _dead_letter(record: FoundRecord) -> DeadLetter:
     texts = {
-        each.name.removeprefix(QUEUE_PREFIX): each.value.text
-        for each in record.headers
-        if each.name.startswith(QUEUE_PREFIX)
+        header.name.removeprefix(QUEUE_PREFIX): header.value.text
+        for header in record.headers
+        if header.name.startswith(QUEUE_PREFIX)
     }
     partition, offset, deliveries = (
         header_number(texts.get(name)) for name in ("partition", "offset", "delivery.count")
@@ -206,7 +206,7 @@ async def require_one_topic(target: Target, queue: str) -> None:
 
     A worker can add any topic that it sees to its queue, and may be able to write dead letters itself.
     """
-    topics = {split_priority(each)[0] for each in (await share_group(target, queue)).topics}
+    topics = {split_priority(topic)[0] for topic in (await share_group(target, queue)).topics}
     if len(topics) > 1 and await has_acls(target):
         advice = "See the preview, and name each topic that may get tasks with --topic."
         raise invalid(f"queue {queue!r} has {len(topics)} topics, and the cluster has ACLs", advice)
@@ -228,9 +228,9 @@ async def plan_dead_letter_replay(
         raise invalid(f"the limit is {limit}", "Ask for one dead letter or more.")
     names = (await share_group(target, queue)).topics
     for pattern in only:
-        if not any(_is_named(each, pattern) for each in names):
+        if not any(_is_named(name, pattern) for name in names):
             raise invalid(f"queue {queue!r} has no topic {pattern!r}", "See `kraft queues describe`.")
-    chosen = [name for name in names if any(_is_named(name, each) for each in only or ["*"])]
+    chosen = [name for name in names if any(_is_named(name, pattern) for pattern in only or ["*"])]
     topics = await fetch_topics(target, chosen)
     topic = await require_topic(target, await dead_letter_topic(target, queue))
     if not keeps_letters and await lacks_on_topic(target, topic.name, AclOperation.DELETE):
@@ -281,7 +281,7 @@ async def plan_dead_letter_replay(
         replayed,
         again,
         all_groups,
-        audience_text([checks.addressees(each, [queue]) for each in destinations]),
+        audience_text([checks.addressees(destination, [queue]) for destination in destinations]),
     )
 
 
@@ -326,8 +326,8 @@ async def apply_dead_letter_replay(
     if removed:
         ranges = parse_cursor(plan.cursor)
         truncations = tuple(
-            PartitionTruncation(each, ranges[each].start, new_start, new_start)
-            for each, new_start in sorter.new_starts.items()
+            PartitionTruncation(partition, ranges[partition].start, new_start, new_start)
+            for partition, new_start in sorter.new_starts.items()
         )
         try:
             await apply_truncation(target, TruncationPlan(plan.topic, plan.topic_id, removed, truncations))

@@ -139,13 +139,13 @@ class DelayTopics:
         async with self._reading:
             self._forget(now())
             failures = {
-                each.name: self._refused[each.name][0] for each in topics if each.name in self._refused
+                topic.name: self._refused[topic.name][0] for topic in topics if topic.name in self._refused
             }
-            keys = [(each.name, 0) for each in topics if each.name not in failures]
+            keys = [(topic.name, 0) for topic in topics if topic.name not in failures]
             starts = await list_offsets(self._target, topics, EARLIEST, partitions=keys)
             ends = await list_offsets(self._target, topics, LATEST, partitions=keys, committed_only=True)
             failures |= {name: error for (name, _), error in (starts.failures | ends.failures).items()}
-            for topic in (each for each in topics if each.name not in failures):
+            for topic in (topic for topic in topics if topic.name not in failures):
                 log = range(starts.offsets[topic.name, 0], ends.offsets[topic.name, 0])
                 try:
                     found[topic.name] = await self._catch_up(topic, log, deadline)
@@ -159,8 +159,14 @@ class DelayTopics:
         return found, failures
 
     def _forget(self, now: float) -> None:
-        self._refused = {name: it for name, it in self._refused.items() if now - it[1] < REFUSAL_SECONDS}
-        self._contents = {name: it for name, it in self._contents.items() if now - it.read_at < STALE_AFTER}
+        self._refused = {
+            name: refused for name, refused in self._refused.items() if now - refused[1] < REFUSAL_SECONDS
+        }
+        self._contents = {
+            name: contents
+            for name, contents in self._contents.items()
+            if now - contents.read_at < STALE_AFTER
+        }
 
     async def _catch_up(self, topic: CachedTopic, log: range, deadline: float) -> Waiting:
         now = asyncio.get_running_loop().time
@@ -190,7 +196,7 @@ class DelayTopics:
         return known.waiting
 
     def _check_size(self) -> None:
-        if sum(len(each.waiting) for each in self._contents.values()) > self._most_tasks:
+        if sum(len(contents.waiting) for contents in self._contents.values()) > self._most_tasks:
             reason = f"more than {self._most_tasks:,} tasks are scheduled"
             advice = (
                 f"`kraft queues` holds up to {MOST_TASKS:,} tasks: choose fewer by id, --task or --topic. "

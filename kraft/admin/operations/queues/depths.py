@@ -52,19 +52,23 @@ class DepthList(msgspec.Struct, frozen=True):
 def depth_list(topics: Iterable[TopicDepth], gaps: Iterable[str]) -> DepthList:
     """Sum up some topics."""
     rows = tuple(topics)
-    return DepthList(rows, _sum(each.backlog for each in rows), tuple(dict.fromkeys(gaps)))
+    return DepthList(rows, _sum(row.backlog for row in rows), tuple(dict.fromkeys(gaps)))
 
 
 def unopened_priorities(opened: Sequence[str], topics: Iterable[CachedTopic]) -> list[CachedTopic]:
     """The priority topics that belong to a group's `opened` topics, and that no worker has opened."""
     known = set(opened)
-    return [it for it in topics if it.name not in known and split_priority(it.name)[0] in known]
+    return [topic for topic in topics if topic.name not in known and split_priority(topic.name)[0] in known]
 
 
 def awaiting_workers(queues: Sequence[QueueDetails], topics: Iterable[str]) -> list[str]:
     """The `topics` in a namespace of Celery or Django that none of the queues has opened."""
     opened = without_priorities(name for queue in queues for name in queue.topics)
-    used = (f"{it.name}." for it in queues if any(name.startswith(f"{it.name}.") for name in it.topics))
+    used = (
+        f"{queue.name}."
+        for queue in queues
+        if any(name.startswith(f"{queue.name}.") for name in queue.topics)
+    )
     namespaces = ("celery.", "django.", "django-", *used)
     return sorted(name for name in topics if name.startswith(namespaces) and name not in opened)
 
@@ -73,11 +77,14 @@ async def count_unopened(
     target: Target, queues: Sequence[QueueDetails], topics: Sequence[CachedTopic]
 ) -> tuple[dict[str, dict[str, int | None]], tuple[str, ...]]:
     """The records of the `unopened_priorities`, by queue and topic; and the gaps."""
-    of_priorities = [each for each in topics if split_priority(each.name)[1]]
-    unopened = {each.name: unopened_priorities(each.topics, of_priorities) for each in queues}
-    wanted = {topic.name: topic for each in unopened.values() for topic in each}
+    of_priorities = [topic for topic in topics if split_priority(topic.name)[1]]
+    unopened = {queue.name: unopened_priorities(queue.topics, of_priorities) for queue in queues}
+    wanted = {topic.name: topic for unopened_topics in unopened.values() for topic in unopened_topics}
     counts, gaps = await count_records(target, list(wanted.values()))
-    return {queue: {it.name: counts[it.name] for it in each} for queue, each in unopened.items()}, gaps
+    return {
+        queue: {unopened_topic.name: counts[unopened_topic.name] for unopened_topic in unopened_topics}
+        for queue, unopened_topics in unopened.items()
+    }, gaps
 
 
 async def count_records(
@@ -93,7 +100,7 @@ async def count_records(
             for key in select_partitions(topic)
         )
 
-    return {each.name: records(each) for each in topics}, (*starts.gaps, *ends.gaps)
+    return {delay_topic.name: records(delay_topic) for delay_topic in topics}, (*starts.gaps, *ends.gaps)
 
 
 async def read_depths(
@@ -111,8 +118,8 @@ async def read_depths(
     delayed = delay_topics_of(served, topics)
     found, failures = await reader.read(delayed, max_seconds)
     schedules: dict[str, list[Waiting | None]] = defaultdict(list)
-    for each in delayed:
-        schedules[served_topic(each.name)].append(found.get(each.name))
+    for topic in delayed:
+        schedules[served_topic(topic.name)].append(found.get(topic.name))
     now_ms = SystemClock().wall_ms()
     return depth_list(
         (
@@ -131,20 +138,25 @@ def _depth(
     schedules: Sequence[Waiting | None],
     now_ms: int,
 ) -> TopicDepth:
-    partitions = [each for each in queue.partitions if split_priority(each.topic)[0] == topic]
+    partitions = [partition for partition in queue.partitions if split_priority(partition.topic)[0] == topic]
     unread = [count for name, count in unopened.items() if split_priority(name)[0] == topic]
-    depth = _sum((*(each.depth for each in partitions), *unread))
-    running = _sum(each.in_flight for each in partitions)
-    due = _sum(None if it is None else sum(each.due_ms <= now_ms for each in it.values()) for it in schedules)
-    has_tasks_without_age = any(each.depth != 0 and each.oldest_ms is None for each in partitions)
+    depth = _sum((*(partition.depth for partition in partitions), *unread))
+    running = _sum(partition.in_flight for partition in partitions)
+    due = _sum(
+        None if waiting is None else sum(task.due_ms <= now_ms for task in waiting.values())
+        for waiting in schedules
+    )
+    has_tasks_without_age = any(
+        partition.depth != 0 and partition.oldest_ms is None for partition in partitions
+    )
     lacks_age = has_tasks_without_age or any(count != 0 for count in unread)
-    oldest_ms = largest_age((each.oldest_ms for each in partitions), lacks_some=lacks_age)
+    oldest_ms = largest_age((partition.oldest_ms for partition in partitions), lacks_some=lacks_age)
     return TopicDepth(
         queue.name,
         topic,
         waiting=None if depth is None else max(0, depth - (running or 0)),
         running=running,
-        scheduled=_sum(None if each is None else len(each) for each in schedules),
+        scheduled=_sum(None if waiting is None else len(waiting) for waiting in schedules),
         due=due,
         backlog=_sum((depth, due)),
         oldest_ms=oldest_ms,

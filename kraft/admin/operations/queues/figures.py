@@ -96,7 +96,9 @@ def queue_of(
 ) -> QueueDetails:
     """Sum up a share group. `settings` is None if the group's configs could not be read."""
     partitions = tuple(map(_partition, group.offsets))
-    reported = next((each.dead_letter_problem for each in partitions if each.dead_letter_problem), "")
+    reported = next(
+        (partition.dead_letter_problem for partition in partitions if partition.dead_letter_problem), ""
+    )
     if dead_letter_topic is not None and reported:
         dead_letter_topic = msgspec.structs.replace(
             dead_letter_topic, problem=dead_letter_topic.problem or reported
@@ -105,7 +107,7 @@ def queue_of(
     notes = {
         "no workers": group.lag and workers == 0,
         "stuck": group.stuck,
-        "tasks deleted": any(each.deleted for each in partitions),
+        "tasks deleted": any(partition.deleted for partition in partitions),
         "dead letters fail": reported or (dead_letter_topic and dead_letter_topic.problem),
     }
     return QueueDetails(
@@ -117,11 +119,11 @@ def queue_of(
         is_partial=group.lag_is_partial,
         oldest_ms=group.lag_ms,
         oldest_is_partial=group.lag_ms_is_partial,
-        in_flight=_total(each.in_flight for each in partitions),
-        backing_off=_total(each.backing_off for each in partitions),
-        redeliveries=_total(each.redeliveries for each in partitions),
-        failed=_total(each.failed for each in partitions),
-        awaiting_dead_letter=_total(each.awaiting_dead_letter for each in partitions),
+        in_flight=_total(partition.in_flight for partition in partitions),
+        backing_off=_total(partition.backing_off for partition in partitions),
+        redeliveries=_total(partition.redeliveries for partition in partitions),
+        failed=_total(partition.failed for partition in partitions),
+        awaiting_dead_letter=_total(partition.awaiting_dead_letter for partition in partitions),
         dead_letters=dead_letter_topic,
         are_settings_known=settings is not None,
         stuck=group.stuck,
@@ -148,5 +150,5 @@ def _partition(lag: PartitionLag) -> QueuePartition:
 
 
 def _total(numbers: Iterable[int | None]) -> int | None:
-    known = [each for each in numbers if each is not None]
+    known = [number for number in numbers if number is not None]
     return sum(known) if known else None

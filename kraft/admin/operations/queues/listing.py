@@ -37,7 +37,9 @@ async def share_groups(
     target: Target, *, lag: bool = True, where: Callable[[str], bool] = lambda _: True
 ) -> GroupList:
     """The share groups whose ids pass `where`, as in `list_groups`."""
-    return await list_groups(target, lag=lag, where=lambda each: each.type == SHARE and where(each.group_id))
+    return await list_groups(
+        target, lag=lag, where=lambda group: group.type == SHARE and where(group.group_id)
+    )
 
 
 async def share_group(target: Target, name: str) -> GroupDetails:
@@ -45,7 +47,7 @@ async def share_group(target: Target, name: str) -> GroupDetails:
     group = await find_group(target, name)
     if group is None:
         raise not_found(
-            "queue", name, (each.group_id for each in (await share_groups(target, lag=False)).groups)
+            "queue", name, (listed.group_id for listed in (await share_groups(target, lag=False)).groups)
         )
     if group.type != SHARE:
         reason = f"{name!r} is a {group.type} group, not a queue"
@@ -63,8 +65,8 @@ class QueueReader:
 
     async def listed(self, found: GroupList, neighbours: Sequence[GroupDetails] = ()) -> QueueList:
         """The queues among some groups, as in `read`."""
-        queues = await self.read([each for each in found.groups if each.type == SHARE], neighbours)
-        gaps = (*found.gaps, *(gap for each in queues for gap in each.gaps))
+        queues = await self.read([group for group in found.groups if group.type == SHARE], neighbours)
+        gaps = (*found.gaps, *(gap for queue in queues for gap in queue.gaps))
         return QueueList(tuple(queues), tuple(dict.fromkeys(gaps)))
 
     async def read(
@@ -73,11 +75,11 @@ class QueueReader:
         """A queue for each share group. The `neighbours` may share a dead letter topic with the groups."""
         if not groups:
             return []
-        names = {each.group_id for each in (*groups, *neighbours) if each.type == SHARE}
+        names = {details.group_id for details in (*groups, *neighbours) if details.type == SHARE}
         settings, failures = await self._configs(ConfigScope.GROUP, names, QUEUE_KEYS)
         chosen = {name: values.get(DEAD_LETTER_TOPIC, "") for name, values in settings.items()}
         writers = Counter(chosen.values())
-        dlqs, gaps = await self._dead_letters({chosen.get(each.group_id, "") for each in groups} - {""})
+        dlqs, gaps = await self._dead_letters({chosen.get(details.group_id, "") for details in groups} - {""})
 
         def queue(group: GroupDetails) -> QueueDetails:
             if (error := failures.get(group.group_id)) is not None:
@@ -92,7 +94,11 @@ class QueueReader:
         self, scope: ConfigScope, names: Collection[str], keys: Sequence[str]
     ) -> tuple[dict[str, dict[str, str]], dict[str, OperationError]]:
         now = self._clock.monotonic()
-        self._denied = {key: each for key, each in self._denied.items() if now - each[1] < _DENIAL_SECONDS}
+        self._denied = {
+            key: remembered
+            for key, remembered in self._denied.items()
+            if now - remembered[1] < _DENIAL_SECONDS
+        }
         denied = {name: self._denied[scope, name][0] for name in names if (scope, name) in self._denied}
         values, failures = await resource_values(self._target, scope, sorted(set(names) - set(denied)), keys)
         for name, error in failures.items():
@@ -109,7 +115,7 @@ class QueueReader:
         target = self._target
         topics = await fetch_topics(target, names)
         configs, _ = await self._configs(
-            ConfigScope.TOPIC, [each.name for each in topics], [TAKES_DEAD_LETTERS]
+            ConfigScope.TOPIC, [topic.name for topic in topics], [TAKES_DEAD_LETTERS]
         )
         starts = await list_offsets(target, topics, EARLIEST)
         firsts = await list_offsets(target, topics, self._clock.wall_ms() - RECENT_MS)

@@ -86,13 +86,17 @@ def served_topic(delay_topic_name: str) -> str:
 
 def without_priorities(names: Iterable[str], patterns: Sequence[str] = ()) -> set[str]:
     """The topics to which `names` belong. `patterns` select among those topics."""
-    served = {split_priority(each)[0] for each in names}
-    return {name for name in served if any(matches(name, each) for each in patterns or ["*"])}
+    served = {split_priority(name)[0] for name in names}
+    return {name for name in served if any(matches(name, pattern) for pattern in patterns or ["*"])}
 
 
 def delay_topics_of(served: Collection[str], topics: Iterable[CachedTopic]) -> list[CachedTopic]:
     """The `topics` in which the tasks of the `served` topics wait, in all priorities."""
-    return [it for it in topics if it.name.startswith(DELAY_PREFIX) and served_topic(it.name) in served]
+    return [
+        topic
+        for topic in topics
+        if topic.name.startswith(DELAY_PREFIX) and served_topic(topic.name) in served
+    ]
 
 
 def gaps_of(failures: Mapping[str, OperationError]) -> tuple[str, ...]:
@@ -105,7 +109,7 @@ async def find_delay_topics(
 ) -> list[CachedTopic]:
     """The delay topics of a queue's topics, or of all topics. `patterns` select among those topics."""
     topics = await fetch_topics(target)
-    names = queue.topics if queue is not None else [it.name for it in topics]
+    names = queue.topics if queue is not None else [topic.name for topic in topics]
     for pattern in patterns:
         if not without_priorities(names, [pattern]):
             owner = "the cluster" if queue is None else f"queue {queue.group_id!r}"
@@ -126,7 +130,7 @@ async def list_scheduled(
         raise invalid(f"the limit is {limit}", "Ask for one task or more.")
     found, failures = await reader.read(topics, max_seconds)
     chosen = list(_chosen(found, choice))
-    earliest = tuple(_task(*each) for each in heapq.nsmallest(limit, chosen))
+    earliest = tuple(_task(*scheduled) for scheduled in heapq.nsmallest(limit, chosen))
     return ScheduledTasks(earliest, len(chosen), gaps_of(failures))
 
 
@@ -158,7 +162,7 @@ async def plan_cancellation(
     """
     chosen = sorted(_chosen(await _read_all(reader, topics, max_seconds), choice))
     missing = sorted(choice.ids - {record.id for record, _, _ in chosen})
-    notes = [f"no scheduled task has the id {shortened(each, 100)!r}" for each in missing]
+    notes = [f"no scheduled task has the id {shortened(task_id, 100)!r}" for task_id in missing]
     if notes and not chosen:
         advice = "The task may be delivered or cancelled already. See `kraft queues scheduled`."
         raise OperationError(FailureKind.NOT_FOUND, notes[0], advice)
@@ -167,12 +171,12 @@ async def plan_cancellation(
             "a cancellation stores no result: a Celery task stays PENDING, and a Django task stays READY "
             "until it is due; use Celery's `revoke` or the Django backend's `cancel` to store one"
         )
-    return TaskCancellation(tuple(_task(*each) for each in chosen), tuple(notes))
+    return TaskCancellation(tuple(_task(*scheduled) for scheduled in chosen), tuple(notes))
 
 
 async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCancellation) -> TaskCancellation:
     """Write a tombstone for each task that still waits as in the preview. Returns the cancelled tasks."""
-    topics = await fetch_topics(target, {each.delay_topic for each in plan.tasks})
+    topics = await fetch_topics(target, {task.delay_topic for task in plan.tasks})
     found = await _read_all(reader, topics)
     tasks = []
     notes = []
@@ -181,7 +185,7 @@ async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCanc
         if record is not None and (record.offset, record.id) == (task.offset, task.id):
             tasks.append(task)
     for topic in topics:
-        keys = [bytes.fromhex(each.key) for each in tasks if each.delay_topic == topic.name]
+        keys = [bytes.fromhex(task.key) for task in tasks if task.delay_topic == topic.name]
         if keys and not await _write_tombstones(target, topic, keys):
             notes.append(
                 f"an open transaction in {topic.name} may hide the cancellation from the workers, so a task "
@@ -191,7 +195,7 @@ async def apply_cancellation(reader: DelayTopics, target: Target, plan: TaskCanc
     now_ms = SystemClock().wall_ms()
     if gone := len(plan.tasks) - len(tasks):
         notes.append(f"{counted(gone, 'task')} left the schedule or changed after the preview")
-    if due := sum(each.due_ms <= now_ms for each in tasks):
+    if due := sum(task.due_ms <= now_ms for task in tasks):
         notes.append(
             f"{counted(due, 'task')} had become due, "
             "and a worker may have received them before the cancellation"

@@ -51,9 +51,9 @@ async def cancel_moves(target: Target, moves: Sequence[PartitionMove]) -> None:
 async def without_source(target: Target, moves: Sequence[PartitionMove]) -> list[PartitionMove]:
     """The moves that cannot copy, because the brokers of all former replicas are down."""
     live = target.cluster.brokers.keys()
-    suspects = [each for each in moves if live.isdisjoint(each.before)]
+    suspects = [move for move in moves if live.isdisjoint(move.before)]
     current = partitions_by_key(await fetch_topics(target, topics_of(suspects))) if suspects else {}
-    return [each for each in suspects if each.key in current and current[each.key].leader < 0]
+    return [move for move in suspects if move.key in current and current[move.key].leader < 0]
 
 
 async def follow_moves(
@@ -63,13 +63,17 @@ async def follow_moves(
 
     Returns the moves that did not reach their replicas, such as after a cancellation.
     """
-    latest = {each.key: each for each in moves}
+    latest = {partition_move.key: partition_move for partition_move in moves}
     pause = _FIRST_PAUSE
-    while ongoing := [each for each in await ongoing_moves(target) if each.key in latest]:
+    while ongoing := [
+        partition_move for partition_move in await ongoing_moves(target) if partition_move.key in latest
+    ]:
         measured = (await measure_moves(target, ongoing)).moves
-        latest.update((each.key, each) for each in measured)
-        total = sum(each.to_copy for each in latest.values())
-        report(total - sum(each.to_copy - each.copied for each in measured), total)
+        latest.update((partition_move.key, partition_move) for partition_move in measured)
+        total = sum(partition_move.to_copy for partition_move in latest.values())
+        report(
+            total - sum(partition_move.to_copy - partition_move.copied for partition_move in measured), total
+        )
         await asyncio.sleep(pause)
         pause = min(1.5 * pause, _LONGEST_PAUSE)
 
@@ -83,9 +87,10 @@ async def follow_moves(
     await wait_for_partitions(target, latest, has_ended)
     current = partitions_by_key(await fetch_topics(target, topics_of(moves)))
     return [
-        each
-        for each in moves
-        if each.key not in current or set(current[each.key].replicas) != set(each.after)
+        partition_move
+        for partition_move in moves
+        if partition_move.key not in current
+        or set(current[partition_move.key].replicas) != set(partition_move.after)
     ]
 
 
@@ -93,13 +98,14 @@ async def _alter(target: Target, moves: Sequence[PartitionMove], *, cancel: bool
     accepted: dict[PartitionKey, PartitionMove] = {}
     refused: list[OperationError] = []
     for part in decision_batches(moves):
-        batch = {each.key: each for each in part}
+        batch = {partition_move.key: partition_move for partition_move in part}
         errors = await _send(
-            target, {key: None if cancel else list(each.after) for key, each in batch.items()}
+            target,
+            {key: None if cancel else list(partition_move.after) for key, partition_move in batch.items()},
         )
-        accepted |= {key: each for key, each in batch.items() if key not in errors}
+        accepted |= {key: partition_move for key, partition_move in batch.items() if key not in errors}
         refused += (
-            each for each in errors.values() if each.code is not ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
+            error for error in errors.values() if error.code is not ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
         )
 
     def is_shown(key: PartitionKey, now: Partition) -> bool:
@@ -132,10 +138,11 @@ async def _send(
     )
     check(response.error_code, response.error_message, needs="ALTER")
     return {
-        (topic.name, each.partition_index): refusal(
-            each.error_code, f"{topic.name}-{each.partition_index}: {each.error_message or 'refused'}"
+        (topic.name, partition.partition_index): refusal(
+            partition.error_code,
+            f"{topic.name}-{partition.partition_index}: {partition.error_message or 'refused'}",
         )
         for topic in response.responses
-        for each in topic.partitions
-        if each.error_code
+        for partition in topic.partitions
+        if partition.error_code
     }

@@ -83,12 +83,12 @@ class _Layout:
         self._partitions = partitions
         self._racks = {broker: racks[broker] for broker in sorted(racks) if broker not in goal.drain}
         self._by_size = goal.balance is Balance.SIZE
-        self._weights = [each.size if self._by_size else 1 for each in partitions]
+        self._weights = [partition.size if self._by_size else 1 for partition in partitions]
         self._replicas: list[list[int]] = [[] for _ in partitions]
         self._hosted: dict[int, set[int]] = {broker: set() for broker in self._racks}
         self._loads = Counter[int]()
-        for number, each in enumerate(partitions):
-            for broker in each.replicas:
+        for number, partition in enumerate(partitions):
+            for broker in partition.replicas:
                 if broker not in goal.drain:
                     self._add(number, broker)
 
@@ -108,7 +108,7 @@ class _Layout:
     def _is_apart(self, broker: int, others: Iterable[int]) -> bool:
         """Whether none of the `others` is on the broker's machine."""
         machine = self._machines.get(broker, broker)
-        return all(self._machines.get(each, each) != machine for each in others)
+        return all(self._machines.get(other, other) != machine for other in others)
 
     def _by_crowding(self, number: int, brokers: Iterable[int]) -> list[int]:
         """Live brokers, sorted by the partition's replicas in their rack, then by their load."""
@@ -129,7 +129,9 @@ class _Layout:
             dead = [broker for broker in replicas if broker not in self._racks]
             self._remove(number, (dead or self._by_crowding(number, replicas))[-1])
         while len(replicas) < factor:
-            free = self._by_crowding(number, (each for each in self._racks if self._is_apart(each, replicas)))
+            free = self._by_crowding(
+                number, (candidate for candidate in self._racks if self._is_apart(candidate, replicas))
+            )
             if not free:
                 noun = "machine" if self._machines else "broker"
                 raise invalid(
@@ -166,7 +168,8 @@ class _Layout:
                 if self._by_size and not may_overshoot:
                     most = min(most, min(full - mean, mean - empty) + tolerance / 2)
                 if any(
-                    self._try_move(each, source, destination, most) for each in queues[source, destination]
+                    self._try_move(number, source, destination, most)
+                    for number in queues[source, destination]
                 ):
                     moved = True
                     break
@@ -184,13 +187,18 @@ class _Layout:
     def _candidates(self, broker: int) -> list[int]:
         """A broker's partitions: first those that move anyway, then the heaviest. Topics alternate."""
         hosted = [(number, self._partitions[number]) for number in sorted(self._hosted[broker])]
-        totals = Counter(each.topic for _, each in hosted)
+        totals = Counter(partition.topic for _, partition in hosted)
         seen = Counter[str]()
         ranks = {}
-        for number, each in hosted:
-            seen[each.topic] += 1
-            share_of_topic = seen[each.topic] / (totals[each.topic] + 1)
-            ranks[number] = broker in each.replicas, -self._weights[number], share_of_topic, each.size
+        for number, partition in hosted:
+            seen[partition.topic] += 1
+            share_of_topic = seen[partition.topic] / (totals[partition.topic] + 1)
+            ranks[number] = (
+                broker in partition.replicas,
+                -self._weights[number],
+                share_of_topic,
+                partition.size,
+            )
         return sorted(ranks, key=ranks.__getitem__)
 
     def _try_move(self, number: int, source: int, destination: int, most: float) -> bool:

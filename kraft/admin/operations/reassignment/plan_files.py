@@ -52,18 +52,18 @@ def parse_plan_file(text: str) -> WantedPlacement:
     """Read a document, or the saved output of Kafka's tool. Raises OperationError."""
     replicas: dict[PartitionKey, tuple[int, ...]] = {}
     homes: dict[tuple[int, str], list[PartitionKey]] = {}
-    for each in _document(text.removeprefix("\ufeff")).partitions:
-        name = f"{each.topic}-{each.partition}"
-        key = (each.topic, each.partition)
+    for entry in _document(text.removeprefix("\ufeff")).partitions:
+        name = f"{entry.topic}-{entry.partition}"
+        key = (entry.topic, entry.partition)
         if key in replicas:
             raise invalid(f"the plan lists {name} twice", "Remove one entry.")
-        if len(set(each.replicas)) < len(each.replicas):
+        if len(set(entry.replicas)) < len(entry.replicas):
             raise invalid(f"the plan lists a broker twice for {name}", "Correct its replicas.")
-        if set(each.log_dirs) - {"any"} and len(each.log_dirs) != len(each.replicas):
+        if set(entry.log_dirs) - {"any"} and len(entry.log_dirs) != len(entry.replicas):
             reason = f"the plan has unequal numbers of replicas and log directories for {name}"
             raise invalid(reason, 'Give each replica a path or "any".')
-        replicas[key] = each.replicas
-        for broker, path in zip(each.replicas, each.log_dirs, strict=False):
+        replicas[key] = entry.replicas
+        for broker, path in zip(entry.replicas, entry.log_dirs, strict=False):
             if path != "any":
                 homes.setdefault((broker, path), []).append(key)
     return WantedPlacement(replicas, homes)

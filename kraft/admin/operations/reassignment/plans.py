@@ -54,8 +54,8 @@ async def plan_reassignment(
     for move in await ongoing_moves(target, topics):
         raise _busy(move)
     current = await _unmoved(target, await named_or_all_topics(target, topics))
-    racks = {each.node_id: each.rack for each in target.cluster.brokers.values()}
-    for broker in sorted(goal.drain.difference(racks, *(each.before for each in current.moves))):
+    racks = {broker.node_id: broker.rack for broker in target.cluster.brokers.values()}
+    for broker in sorted(goal.drain.difference(racks, *(move.before for move in current.moves))):
         reason = f"broker {broker} is down or unknown, and has no replica to move"
         raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft brokers list`.")
     if goal.balance is Balance.SIZE and current.gaps:
@@ -64,16 +64,16 @@ async def plan_reassignment(
         raise OperationError(
             FailureKind.CONFLICT, f"broker {min(bare)} has no rack", "Set broker.rack, and restart it."
         )
-    partitions = [PlacedPartition(*each.key, each.before, each.size) for each in current.moves]
+    partitions = [PlacedPartition(*move.key, move.before, move.size) for move in current.moves]
     placed = place_replicas(partitions, racks, goal, await shared_machines(target))
-    moves = [replace(each, after=after) for each, after in zip(current.moves, placed, strict=True)]
+    moves = [replace(move, after=after) for move, after in zip(current.moves, placed, strict=True)]
     return await _plan(target, moves, current.gaps)
 
 
 async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPlan:
     """Check wanted replicas against the cluster. A partition may be on its way to those replicas already."""
     indexes = indexes_by_topic(wanted)
-    ongoing = {each.key: each for each in await ongoing_moves(target) if each.key in wanted}
+    ongoing = {move.key: move for move in await ongoing_moves(target) if move.key in wanted}
     topics = await require_topics(target, indexes)
     for topic in topics:
         select_partitions(topic, indexes[topic.name])
@@ -83,11 +83,11 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
             raise _busy(move)
     current = await _unmoved(target, topics)
     moves = [
-        replace(each, before=ongoing.get(each.key, each).before, after=wanted.get(each.key, each.after))
-        for each in current.moves
+        replace(move, before=ongoing.get(move.key, move).before, after=wanted.get(move.key, move.after))
+        for move in current.moves
     ]
     for broker in sorted(
-        {broker for each in moves for broker in each.adding} - target.cluster.brokers.keys()
+        {broker for move in moves for broker in move.adding} - target.cluster.brokers.keys()
     ):
         reason = f"the plan moves replicas to broker {broker}, which is down or unknown"
         raise OperationError(FailureKind.NOT_FOUND, reason, "See `kraft brokers list`.")
@@ -97,7 +97,7 @@ async def plan_replicas(target: Target, wanted: ReplicaLists) -> ReassignmentPla
 def _check_machines(wanted: ReplicaLists, machines: Mapping[int, int]) -> None:
     if machines:
         for (topic, partition), replicas in wanted.items():
-            for machine, count in Counter(machines.get(each, each) for each in replicas).items():
+            for machine, count in Counter(machines.get(broker, broker) for broker in replicas).items():
                 if count > 1:
                     reason = f"the plan puts {count} replicas of {topic}-{partition} on machine {machine}"
                     raise invalid(reason, "Choose one broker of each machine; see `kraft brokers list`.")
@@ -113,12 +113,12 @@ def _busy(move: PartitionMove) -> OperationError:
 async def _unmoved(target: Target, topics: Iterable[CachedTopic]) -> MoveList:
     partitions = partitions_by_key(topics).items()
     return await measure_moves(
-        target, [PartitionMove(*key, each.replicas, each.replicas) for key, each in partitions]
+        target, [PartitionMove(*key, partition.replicas, partition.replicas) for key, partition in partitions]
     )
 
 
 async def _plan(target: Target, partitions: Sequence[PartitionMove], gaps: Sequence[str]) -> ReassignmentPlan:
-    moves = tuple(each for each in partitions if each.before != each.after)
+    moves = tuple(move for move in partitions if move.before != move.after)
     return ReassignmentPlan(moves, _shares(target, partitions), (*gaps, *await _risks(target, moves)))
 
 
@@ -133,9 +133,9 @@ def _stall(move: PartitionMove, now: Partition) -> str | None:
 
 async def _risks(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
     current = partitions_by_key(await fetch_topics(target, topics_of(moves)))
-    stalls = ((each.topic, _stall(each, current[each.key])) for each in moves if each.key in current)
+    stalls = ((move.topic, _stall(move, current[move.key])) for move in moves if move.key in current)
     risks = [f"topic {name!r} has partitions {stall}" for name, stall in dict.fromkeys(stalls) if stall]
-    shrunk = {each.topic: len(each.after) for each in moves if len(each.after) < len(each.before)}
+    shrunk = {move.topic: len(move.after) for move in moves if len(move.after) < len(move.before)}
     if shrunk:
         key = "min.insync.replicas"
         for topic in (await describe_configs(target, ConfigScope.TOPIC, list(shrunk), [key])).resources:
@@ -147,18 +147,18 @@ async def _risks(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
 
 def _shares(target: Target, partitions: Sequence[PartitionMove]) -> tuple[BrokerShare, ...]:
     replicas, preferred, sizes = (Counter[tuple[int, int]]() for _ in range(3))
-    for each in partitions:
-        for stage, brokers in enumerate((each.before, each.after)):
+    for move in partitions:
+        for stage, brokers in enumerate((move.before, move.after)):
             preferred[brokers[0], stage] += 1
             for broker in brokers:
                 replicas[broker, stage] += 1
-                sizes[broker, stage] += each.size
-    racks = {each.node_id: each.rack for each in target.cluster.brokers.values()}
+                sizes[broker, stage] += move.size
+    racks = {broker.node_id: broker.rack for broker in target.cluster.brokers.values()}
     return tuple(
         BrokerShare(
             broker,
             racks.get(broker),
-            *((each[broker, 0], each[broker, 1]) for each in (replicas, preferred, sizes)),
+            *((counts[broker, 0], counts[broker, 1]) for counts in (replicas, preferred, sizes)),
         )
         for broker in sorted(racks.keys() | {broker for broker, _ in replicas})
     )

@@ -41,7 +41,7 @@ class PartitionMove(msgspec.Struct, frozen=True):
     @property
     def adding(self) -> list[int]:
         """The brokers that get a new replica."""
-        return [each for each in self.after if each not in self.before]
+        return [broker for broker in self.after if broker not in self.before]
 
     @property
     def to_copy(self) -> int:
@@ -72,15 +72,15 @@ async def ongoing_moves(target: Target, topics: Collection[str] = ()) -> list[Pa
     moves = (
         PartitionMove(
             topic.name,
-            each.partition_index,
-            tuple(broker for broker in each.replicas if broker not in each.adding_replicas),
-            tuple(broker for broker in each.replicas if broker not in each.removing_replicas),
+            partition.partition_index,
+            tuple(broker for broker in partition.replicas if broker not in partition.adding_replicas),
+            tuple(broker for broker in partition.replicas if broker not in partition.removing_replicas),
         )
         for topic in response.topics
         if not topics or topic.name in topics
-        for each in topic.partitions
+        for partition in topic.partitions
     )
-    return sorted(moves, key=lambda each: each.key)
+    return sorted(moves, key=lambda move: move.key)
 
 
 async def measure_moves(target: Target, moves: Collection[PartitionMove]) -> MoveList:
@@ -103,4 +103,4 @@ async def measure_moves(target: Target, moves: Collection[PartitionMove]) -> Mov
 
 def topics_of(moves: Iterable[PartitionMove]) -> list[str]:
     """The sorted names of the moves' topics."""
-    return sorted({each.topic for each in moves})
+    return sorted({move.topic for move in moves})

@@ -35,7 +35,7 @@ async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: i
     """Limit each broker of the moves to `rate` bytes a second, sent and received."""
     before = await _lists(target)
     after = {topic_and_key: set(entries) for topic_and_key, entries in before.items()}
-    copying = [each for each in moves if each.adding]
+    copying = [move for move in moves if move.adding]
     for move in copying:
         for key, brokers in zip(LIST_KEYS, (move.before, move.adding), strict=True):
             entries = after.setdefault((move.topic, key), set())
@@ -74,12 +74,12 @@ async def release_throttles(target: Target, topics: Collection[str] = ()) -> boo
     With `topics`, only brokers that those topics have listed lose their rate.
     """
     before = await _lists(target)
-    moving = {(each.topic, str(each.partition)) for each in await ongoing_moves(target)}
+    moving = {(move.topic, str(move.partition)) for move in await ongoing_moves(target)}
     after = before.copy()
     for (topic, key), entries in before.items():
         if not topics or topic in topics:
             after[topic, key] = {
-                each for each in entries if each == "*" or (topic, each.partition(":")[0]) in moving
+                entry for entry in entries if entry == "*" or (topic, entry.partition(":")[0]) in moving
             }
     listed = _listed_brokers(after)
     formerly = _listed_brokers(before)
@@ -92,20 +92,20 @@ async def release_throttles(target: Target, topics: Collection[str] = ()) -> boo
 
 
 def _copying_brokers(target: Target, moves: Sequence[PartitionMove]) -> set[int]:
-    involved = {broker for each in moves if each.adding for broker in each.before + each.after}
+    involved = {broker for move in moves if move.adding for broker in move.before + move.after}
     return target.cluster.brokers.keys() & involved
 
 
 def _listed_brokers(lists: _Lists) -> set[str]:
-    return {each.rpartition(":")[2] for entries in lists.values() for each in entries}
+    return {entry.rpartition(":")[2] for entries in lists.values() for entry in entries}
 
 
 async def _lists(target: Target) -> _Lists:
     topics = (await describe_configs(target, ConfigScope.TOPIC, keys=LIST_KEYS)).resources
     return {
-        (each.name, key): set(text.replace(" ", "").split(","))
-        for each in topics
-        for key, text in each.values().items()
+        (topic.name, key): set(text.replace(" ", "").split(","))
+        for topic in topics
+        for key, text in topic.values().items()
         if text
     }
 
@@ -113,9 +113,9 @@ async def _lists(target: Target) -> _Lists:
 async def _rates(target: Target) -> dict[int, int | None]:
     brokers = (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources
     return {
-        int(each.name): min((int(text) for text in own.values() if text), default=None)
-        for each in brokers
-        if (own := each.values(ConfigScope.BROKER))
+        int(broker.name): min((int(text) for text in own.values() if text), default=None)
+        for broker in brokers
+        if (own := broker.values(ConfigScope.BROKER))
     }
 
 
@@ -129,4 +129,4 @@ async def _write_lists(target: Target, before: _Lists, after: _Lists) -> None:
 
 async def _write_rates(target: Target, brokers: Collection[int], rate: str | None) -> None:
     values: dict[str, str | None] = dict.fromkeys(RATE_KEYS, rate)
-    await alter_configs(target, ConfigScope.BROKER, {str(each): values for each in sorted(brokers)})
+    await alter_configs(target, ConfigScope.BROKER, {str(broker): values for broker in sorted(brokers)})

@@ -136,7 +136,7 @@ async def check_successor(target: Target, subject: str, schema: StoredSchema) ->
 
 def incompatibility(subject: str, refusals: Sequence[str]) -> OperationError:
     """The error with the reasons against a new version."""
-    why = shortened(" ".join(". ".join(each.rstrip(".") for each in refusals).split()), _LONGEST_REASON)
+    why = shortened(" ".join(". ".join(refusal.rstrip(".") for refusal in refusals).split()), _LONGEST_REASON)
     reason = f"the schema is incompatible with subject {subject!r}: {why}"
     return OperationError(
         FailureKind.CONFLICT, reason, "Change the schema, or the subject's compatibility level."
@@ -194,7 +194,7 @@ async def plan_subject_deletion(
     check_subject(subject)
     with translated():
         stored = await target.registry.versions(subject, deleted=permanent)
-    versions = sorted(each for each in stored if version in (None, each))
+    versions = sorted(number for number in stored if version in (None, number))
     versions = versions or [(await require_version(target, subject, version)).version]
     return SubjectDeletion(subject, tuple(versions), version is None, permanent)
 

@@ -57,8 +57,8 @@ async def plan_import(target: Target, snapshot: Snapshot) -> tuple[ImportReport,
     report = ImportReport(
         tuple(sorted(snapshot.numbers)),
         len(snapshot.versions),
-        sum(isinstance(each, PutVersion) for each in due),
-        sum(isinstance(each, PutConfig) for each in due),
+        sum(isinstance(change, PutVersion) for change in due),
+        sum(isinstance(change, PutConfig) for change in due),
         (*snapshot.warnings, *unparsed),
         len(unparsed),
     )

@@ -77,14 +77,14 @@ class _ApiReader:
     async def read(self, on_progress: Callable[[int, int], None]) -> Snapshot:
         names = {*await self._api.subjects(deleted=True), *await self._api.scopes_with_settings()}
         contexts = await self._if_served(list[str], ("contexts",))
-        names |= {_GLOBAL, *(f":{each}:" for each in contexts)} if contexts else set()
+        names |= {_GLOBAL, *(f":{context}:" for context in contexts)} if contexts else set()
         scopes = sorted({"", *map(qualified, names)})
         for start in range(0, len(scopes), SUBJECTS_AT_ONCE):
             on_progress(start, len(scopes))
             readings = map(self._read_scope, scopes[start : start + SUBJECTS_AT_ONCE])
             for failure in filter(None, await asyncio.gather(*readings, return_exceptions=True)):
                 raise failure
-        samples = {context_of(each.subject): each for each in self._snapshot.versions.values()}
+        samples = {context_of(version.subject): version for version in self._snapshot.versions.values()}
         for context, version in samples.items():
             query = f"?fetchMaxId=true&subject={quote(version.subject, safe='')}"
             if found := await self._if_served(_Counter, ("schemas", "ids", version.id), query):

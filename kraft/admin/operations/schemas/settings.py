@@ -35,7 +35,7 @@ class ScopeSettings(msgspec.Struct, frozen=True):
 
 def checked_setting(key: str, word: str) -> str:
     """One of the key's CHOICES, which may be written in any case."""
-    spellings = {each.upper().replace("_", ""): each for each in CHOICES[key]}
+    spellings = {choice.upper().replace("_", ""): choice for choice in CHOICES[key]}
     if found := spellings.get(word.upper().replace("-", "").replace("_", "")):
         return found
     raise invalid(f"{key} cannot be {word[:40]!r}", f"Use {', '.join(CHOICES[key])}.")

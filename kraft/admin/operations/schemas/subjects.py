@@ -92,7 +92,9 @@ async def list_subjects(target: Target, pattern: str | None = None, *, deleted: 
         return await registry.referenced(SchemaReference("", name, number))
 
     names = [
-        each for each in await subject_names(target, deleted=deleted) if fnmatchcase(each, pattern or "*")
+        subject
+        for subject in await subject_names(target, deleted=deleted)
+        if fnmatchcase(subject, pattern or "*")
     ]
     found = zip(names, await ask_for_each(names, latest), strict=True)
     return SubjectList(tuple(summary_of(name, stored) for name, stored in found if stored is not None))
@@ -102,9 +104,11 @@ async def list_holders(target: Target, schema_id: int, pattern: str | None = Non
     """The versions that have an id. A pattern that begins with a context selects that context's id."""
     with translated():
         holders = sorted(await target.registry.holders(schema_id, pattern or DEFAULT_CONTEXT))
-    holders = [each for each in holders if fnmatchcase(each.subject, pattern or "*")]
-    found = await ask_for_each(holders, lambda each: require_version(target, each.subject, each.version))
-    return SubjectList(tuple(map(summary_of, (each.subject for each in holders), found, strict=True)))
+    holders = [holder for holder in holders if fnmatchcase(holder.subject, pattern or "*")]
+    found = await ask_for_each(
+        holders, lambda holder: require_version(target, holder.subject, holder.version)
+    )
+    return SubjectList(tuple(map(summary_of, (holder.subject for holder in holders), found, strict=True)))
 
 
 async def describe_subject(target: Target, name: str, version: int | None = None) -> SubjectDetail:
@@ -118,7 +122,9 @@ async def describe_subject(target: Target, name: str, version: int | None = None
     with suppress(OperationError), translated():  # other registries have separate permissions for these parts
         settings = await describe_settings(target, name)
         ids = await registry.referrers(name, stored.version)
-        referrers = await ask_for_each(ids[:MAX_REFERRERS], lambda each: registry.holders(each, name))
+        referrers = await ask_for_each(
+            ids[:MAX_REFERRERS], lambda schema_id: registry.holders(schema_id, name)
+        )
     return SubjectDetail(
         name,
         summary_of(name, stored).format,
@@ -130,7 +136,7 @@ async def describe_subject(target: Target, name: str, version: int | None = None
         indented(stored.schema),
         stored.guid,
         settings.mode if settings else None,
-        tuple(sorted(each for holders in referrers for each in holders)),
+        tuple(sorted(holder for holders in referrers for holder in holders)),
     )
 
 
@@ -142,7 +148,8 @@ async def compare_versions(
     if since is None:
         with translated():
             since = max(
-                (each for each in await target.registry.versions(name) if each < new.version), default=None
+                (number for number in await target.registry.versions(name) if number < new.version),
+                default=None,
             )
     old = None if since is None else await require_version(target, name, since)
     return VersionDifference(name, since, new.version, await changed_lines(old, new))
@@ -156,7 +163,8 @@ async def changed_lines(old: StoredSchema | None, new: StoredSchema) -> tuple[Di
 def compared_text(stored: StoredSchema) -> str:
     """The indented text, after a line for each reference."""
     references = (
-        f"// {each.name} is version {each.version} of {each.subject}" for each in stored.references or ()
+        f"// {reference.name} is version {reference.version} of {reference.subject}"
+        for reference in stored.references or ()
     )
     return "\n".join((*sorted(references), indented(stored.schema)))
 

@@ -52,17 +52,18 @@ def indented(text: str) -> str:
 
 def difference(before: str, after: str) -> tuple[DifferenceLine, ...]:
     """The changed lines with their surroundings; none for equal texts."""
-    lines = list(_all_lines(*(each.split("\n") if each else [] for each in (before, after))))
+    lines = list(_all_lines(*(text.split("\n") if text else [] for text in (before, after))))
     _align_with_brackets(lines)
     shown: list[DifferenceLine] = []
     for index, line in enumerate(lines):
         if any(
-            each.sign != " " for each in lines[max(0, index - _CONTEXT_LINES) : index + _CONTEXT_LINES + 1]
+            neighbour.sign != " "
+            for neighbour in lines[max(0, index - _CONTEXT_LINES) : index + _CONTEXT_LINES + 1]
         ):
             shown.append(line)
         elif not shown or shown[-1].sign != "…":
             shown.append(DifferenceLine("…"))
-    return tuple(shown) if any(each.sign in "+-" for each in shown) else ()
+    return tuple(shown) if any(line.sign in "+-" for line in shown) else ()
 
 
 def _align_with_brackets(lines: list[DifferenceLine]) -> None:
@@ -85,7 +86,7 @@ def _equal_lines(left: list[str], right: list[str]) -> int:
 
 def _all_lines(old: list[str], new: list[str]) -> Iterator[DifferenceLine]:
     """A line that only gains or loses its comma is kept."""
-    left, right = ([line.removesuffix(",") for line in each] for each in (old, new))
+    left, right = ([line.removesuffix(",") for line in lines] for lines in (old, new))
     head = _equal_lines(left, right)
     tail = _equal_lines(left[head:][::-1], right[head:][::-1])
     left = left[head : len(old) - tail]
@@ -93,12 +94,12 @@ def _all_lines(old: list[str], new: list[str]) -> Iterator[DifferenceLine]:
     blocks = [(0, 0, head)]
     if max(len(left), len(right)) <= MAX_COMPARED_LINES:
         matches = SequenceMatcher(None, left, right).get_matching_blocks()
-        blocks += ((head + each.a, head + each.b, each.size) for each in matches)
+        blocks += ((head + match.a, head + match.b, match.size) for match in matches)
     old_end = 0
     new_end = 0
     for old_start, new_start, size in (*blocks, (len(old) - tail, len(new) - tail, tail)):
-        yield from (DifferenceLine("-", each) for each in old[old_end:old_start])
-        yield from (DifferenceLine("+", each) for each in new[new_end:new_start])
+        yield from (DifferenceLine("-", line) for line in old[old_end:old_start])
+        yield from (DifferenceLine("+", line) for line in new[new_end:new_start])
         old_end = old_start + size
         new_end = new_start + size
-        yield from (DifferenceLine(" ", each) for each in new[new_start:new_end])
+        yield from (DifferenceLine(" ", line) for line in new[new_start:new_end])

@@ -60,7 +60,7 @@ async def request_topics(
         ApiKey.CREATE_TOPICS,
         CreateTopicsRequest(topics, timeout_ms(target), validate_only),
         CreateTopicsResponse,
-        codes=lambda got: [each.error_code for each in got.topics],
+        codes=lambda got: [result.error_code for result in got.topics],
     )
     return response.topics
 
@@ -79,10 +79,10 @@ async def create_topics(
         )
 
     return {
-        each.name: refusal(each.error_code, each.error_message, needs="CREATE")
+        result.name: refusal(result.error_code, result.error_message, needs="CREATE")
         for batch in batches(topics, records)
-        for each in await request_topics(target, batch, validate_only=validate_only)
-        if each.error_code not in harmless
+        for result in await request_topics(target, batch, validate_only=validate_only)
+        if result.error_code not in harmless
     }
 
 
@@ -100,9 +100,9 @@ async def add_partitions(
                 topics=topics, timeout_ms=timeout_ms(target), validate_only=validate_only
             ),
             CreatePartitionsResponse,
-            codes=lambda got: [each.error_code for each in got.results],
+            codes=lambda got: [result.error_code for result in got.results],
         )
-        for each in response.results:
-            if each.error_code:
-                failures[each.name] = refusal(each.error_code, each.error_message, needs="ALTER")
+        for result in response.results:
+            if result.error_code:
+                failures[result.name] = refusal(result.error_code, result.error_message, needs="ALTER")
     return failures

@@ -80,7 +80,9 @@ async def create_topic(
         return TopicCreation(name, result.num_partitions, result.replication_factor, created)
     for topic in await fetch_topics(target, [name]):
         return TopicCreation(name, len(topic.partitions), len(topic.partitions[0].replicas), created)
-    count, factor = (each if created and each > 0 else None for each in (partitions, replication_factor))
+    count, factor = (
+        number if created and number > 0 else None for number in (partitions, replication_factor)
+    )
     return TopicCreation(name, count, factor, created)
 
 
@@ -155,7 +157,7 @@ async def plan_topic_change(
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
     warnings = list(planned.warnings)
-    warnings += await undone_configs(target, [(name, each.key, each.after) for each in planned.changes])
+    warnings += await undone_configs(target, [(name, change.key, change.after) for change in planned.changes])
     if after > before:
         refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)

@@ -86,17 +86,17 @@ def compare_replicas(
     So the leader's refused ranges are lost too, unless an intact replica is in sync and can take over.
     """
     longest_first = sorted(answers, key=lambda broker: (-answers[broker].end_offset, broker))
-    end = max((each.end_offset for each in answers.values()), default=0)
+    end = max((answer.end_offset for answer in answers.values()), default=0)
     lost = [range(end)]
     for answer in answers.values():
-        damaged = [range(each.start, each.end) for each in answer.ranges if each.is_located]
+        damaged = [range(span.start, span.end) for span in answer.ranges if span.is_located]
         lost = _intersection(lost, _merged([*damaged, range(answer.end_offset, end)]))
 
     leader = answers.get(partition.leader)
-    has_successor = any(not each.ranges for broker, each in answers.items() if broker in partition.isr)
+    has_successor = any(not answer.ranges for broker, answer in answers.items() if broker in partition.isr)
     if leader is not None and not has_successor:
         refused = (
-            range(each.start, each.end) for each in leader.ranges if each.is_located and each.is_refused
+            range(span.start, span.end) for span in leader.ranges if span.is_located and span.is_refused
         )
         lost = _merged([*lost, *refused])
 
@@ -106,24 +106,24 @@ def compare_replicas(
     return PartitionDamage(
         topic,
         partition.index,
-        tuple(LostRange(each.start, each.stop, holder(each)) for each in lost if each),
+        tuple(LostRange(span.start, span.stop, holder(span)) for span in lost if span),
         unanswered=tuple(sorted(set(partition.replicas) - answers.keys())),
-        barred=tuple(sorted(broker for broker, each in answers.items() if each.is_barred)),
-        locating=tuple(sorted(broker for broker, each in answers.items() if _is_locating(each))),
+        barred=tuple(sorted(broker for broker, answer in answers.items() if answer.is_barred)),
+        locating=tuple(sorted(broker for broker, answer in answers.items() if _is_locating(answer))),
     )
 
 
 def _is_locating(replica: ReplicaDamage) -> bool:
-    return replica.is_verifying or not all(each.is_located for each in replica.ranges)
+    return replica.is_verifying or not all(damaged.is_located for damaged in replica.ranges)
 
 
 def _merged(ranges: Iterable[range]) -> list[range]:
     merged: list[range] = []
-    for each in sorted(filter(None, ranges), key=lambda each: each.start):
-        if merged and each.start <= merged[-1].stop:
-            merged[-1] = range(merged[-1].start, max(merged[-1].stop, each.stop))
+    for span in sorted(filter(None, ranges), key=lambda span: span.start):
+        if merged and span.start <= merged[-1].stop:
+            merged[-1] = range(merged[-1].start, max(merged[-1].stop, span.stop))
         else:
-            merged.append(each)
+            merged.append(span)
     return merged
 
 
@@ -144,7 +144,7 @@ def _intersection(left: Sequence[range], right: Sequence[range]) -> list[range]:
 
 async def survey_damage(target: Target, chosen: Sequence[tuple[CachedTopic, Partition]]) -> DamageSurvey:
     """Ask each replica of the `chosen` partitions for its damage."""
-    answers: dict[ReplicaName, dict[int, ReplicaDamage]] = {_name(*each): {} for each in chosen}
+    answers: dict[ReplicaName, dict[int, ReplicaDamage]] = {_name(*pair): {} for pair in chosen}
     held: dict[int, list[ReplicaName]] = {}
     for topic, partition in chosen:
         for broker in partition.replicas:
@@ -155,8 +155,8 @@ async def survey_damage(target: Target, chosen: Sequence[tuple[CachedTopic, Part
         try:
             for first in range(0, len(names), MAX_ASKED_REPLICAS):
                 part = names[first : first + MAX_ASKED_REPLICAS]
-                for each in await _ask(target, broker, DESCRIBE_DAMAGE, part, target.broker_timeout):
-                    answers[each.replica][broker] = each
+                for answer in await _ask(target, broker, DESCRIBE_DAMAGE, part, target.broker_timeout):
+                    answers[answer.replica][broker] = answer
         except OperationError as error:
             failures[broker] = error
 
@@ -164,7 +164,7 @@ async def survey_damage(target: Target, chosen: Sequence[tuple[CachedTopic, Part
     damaged = []
     for topic, partition in chosen:
         found = answers[_name(topic, partition)]
-        if any(each.ranges or each.is_barred for each in found.values()):
+        if any(answer.ranges or answer.is_barred for answer in found.values()):
             damaged.append(compare_replicas(topic.name, partition, found))
     return DamageSurvey(tuple(damaged), failures)
 
@@ -179,19 +179,19 @@ async def plan_discard(target: Target, name: str, partitions: Iterable[int] | No
         if error.kind in (FailureKind.DENIED, FailureKind.UNSUPPORTED):
             raise error
         warnings.append(f"broker {broker} has not answered, so its replicas are unknown: {error.reason}")
-    for each in survey.partitions:
+    for damage in survey.partitions:
         warnings += (
-            f"broker {broker} has not opened its replica of partition {each.partition}"
-            for broker in each.unanswered
+            f"broker {broker} has not opened its replica of partition {damage.partition}"
+            for broker in damage.unanswered
             if broker not in survey.failures
         )
         warnings += (
-            f"broker {broker} is still examining partition {each.partition}: repeat this command later"
-            for broker in each.locating
+            f"broker {broker} is still examining partition {damage.partition}: repeat this command later"
+            for broker in damage.locating
         )
-    if losing := [each for each in survey.partitions if each.lost]:
+    if losing := [damage for damage in survey.partitions if damage.lost]:
         warnings += await _consequences(target, name, losing)
-    offsets = sum(lost.offsets for each in losing for lost in each.lost)
+    offsets = sum(lost.offsets for damage in losing for lost in damage.lost)
     return DiscardPlan(name, topic_id_of(topic), offsets, survey.partitions, tuple(warnings))
 
 
@@ -204,7 +204,7 @@ async def _consequences(target: Target, name: str, losing: Sequence[PartitionDam
             "in a compacted topic, deleted keys and older values can return, "
             "and another damaged replica may have these records in a form that does not fit"
         )
-    if any(each.barred for each in losing):
+    if any(damage.barred for damage in losing):
         warnings.append(
             "a transaction that has ended in these records can stay open: see `kraft transactions hanging`"
         )
@@ -213,14 +213,16 @@ async def _consequences(target: Target, name: str, losing: Sequence[PartitionDam
 
 async def _may_be_compacted(target: Target, name: str) -> bool:
     with suppress(OperationError):
-        for each in (await topic_values(target, [name], [_POLICY])).resources:
-            return "compact" in each.values().get(_POLICY, "compact")
+        for resource in (await topic_values(target, [name], [_POLICY])).resources:
+            return "compact" in resource.values().get(_POLICY, "compact")
     return True
 
 
 def refuse_unknown_replicas(plan: DiscardPlan) -> None:
     """Raise OperationError if a replica that has not answered may have records of the plan."""
-    if brokers := sorted({broker for each in plan.partitions if each.lost for broker in each.unanswered}):
+    if brokers := sorted(
+        {broker for damage in plan.partitions if damage.lost for broker in damage.unanswered}
+    ):
         named = f"broker{'s' * (len(brokers) > 1)} {', '.join(map(str, brokers))}"
         raise OperationError(
             FailureKind.CONFLICT,

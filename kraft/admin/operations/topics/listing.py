@@ -194,8 +194,15 @@ async def measure_topics(
 
 async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[PartitionKey, PartitionMove]:
     """The reassignments, if a live broker has a replica out of sync. Empty if the request fails."""
-    partitions = (each for topic in topics for each in topic.partitions if len(each.isr) < len(each.replicas))
-    behind = {broker for each in partitions for broker in each.replicas if broker not in each.isr}
+    partitions = (
+        partition
+        for topic in topics
+        for partition in topic.partitions
+        if len(partition.isr) < len(partition.replicas)
+    )
+    behind = {
+        broker for partition in partitions for broker in partition.replicas if broker not in partition.isr
+    }
     if behind.isdisjoint(target.cluster.brokers):
         return {}
     try:  # without a quorum, the request would block a shared connection
@@ -238,22 +245,24 @@ def _summary(
         return len(partition.replicas)
 
     storage = measures.storage.get(topic.name) or TopicStorage()
-    leaders = [each.leader for each in partitions if each.leader is not None]
-    factors = [factor(each) if measures.moves else len(each.replicas) for each in partitions]
-    records = _total([each.records for each in partitions])
+    leaders = [detail.leader for detail in partitions if detail.leader is not None]
+    factors = [factor(detail) if measures.moves else len(detail.replicas) for detail in partitions]
+    records = _total([detail.records for detail in partitions])
     return TopicSummary(
         topic.name,
         is_internal(topic),
         len(partitions),
         replication_factor=min(factors, default=0),
-        under_replicated=sum(len(each.isr) < it for each, it in zip(partitions, factors, strict=True)),
+        under_replicated=sum(
+            len(detail.isr) < its_factor for detail, its_factor in zip(partitions, factors, strict=True)
+        ),
         offline=len(partitions) - len(leaders),
         leaders={broker: leaders.count(broker) for broker in sorted(set(leaders))},
         records=records,
-        written=_total([each.end_offset for each in partitions]),
-        size=_total([each.size for each in partitions]),
-        disk_size=_total([each.disk_size for each in partitions]),
-        rate=_total([each.rate for each in partitions]),
+        written=_total([detail.end_offset for detail in partitions]),
+        size=_total([detail.size for detail in partitions]),
+        disk_size=_total([detail.disk_size for detail in partitions]),
+        rate=_total([detail.rate for detail in partitions]),
         cleanup_policy=storage.cleanup_policy,
         records_at_most=is_upper_bound(records),
         size_is_local=storage.is_tiered,

@@ -42,7 +42,7 @@ async def require_topics(
             if missing_ok:
                 continue
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            near = suggestion(topic.name or "", (each.name for each in await fetch_topics(target)))
+            near = suggestion(topic.name or "", (listed.name for listed in await fetch_topics(target)))
             reason = f"topic {topic.name!r} does not exist ({code.name})"
             raise OperationError(FailureKind.NOT_FOUND, reason, near or "See `kraft topics list`.", code)
         check(topic.error_code, f"the broker does not describe topic {topic.name!r}", needs="DESCRIBE")
@@ -100,7 +100,7 @@ async def wait_for_topic(target: Target, name: str, shows: Callable[[CachedTopic
     """Wait, within the timeout, until each broker `shows` a change of a topic. None is a missing topic."""
 
     def is_shown(response: MetadataResponse) -> bool:
-        is_hidden = any(each.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for each in response.topics)
+        is_hidden = any(topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for topic in response.topics)
         return is_hidden or shows(next(iter(describe_topics(response)), None))
 
     await wait_until_visible(target, ApiKey.METADATA, MetadataRequest((name,)), MetadataResponse, is_shown)

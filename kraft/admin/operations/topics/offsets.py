@@ -76,7 +76,7 @@ async def list_offsets(
     """
     found = FoundOffsets({}, {})
     if partitions is None:
-        partitions = ((topic.name, each.index) for topic in topics for each in topic.partitions)
+        partitions = ((topic.name, partition.index) for topic in topics for partition in topic.partitions)
     pending = list(partitions)
 
     async def attempt() -> bool:
@@ -159,13 +159,13 @@ async def _ask_leaders(
         for name, indexes in led.get(leader, {}).items():
             found.failures.update({(name, index): error for index in indexes})
     for topic in (topic for response in asked.responses.values() for topic in response.topics):
-        for each in topic.partitions:
-            key = topic.name, each.partition_index
-            if each.error_code:
+        for partition in topic.partitions:
+            key = topic.name, partition.partition_index
+            if partition.error_code:
                 found.failures[key] = refusal(
-                    each.error_code, "a leader does not list its offsets", needs="DESCRIBE"
+                    partition.error_code, "a leader does not list its offsets", needs="DESCRIBE"
                 )
             else:
-                found.offsets[key] = each.offset
-                found.timestamps[key] = each.timestamp
+                found.offsets[key] = partition.offset
+                found.timestamps[key] = partition.timestamp
                 found.failures.pop(key, None)

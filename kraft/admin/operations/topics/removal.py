@@ -106,7 +106,7 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
             ApiKey.DELETE_TOPICS,
             request,
             DeleteTopicsResponse,
-            codes=lambda each: [each.responses[0].error_code],
+            codes=lambda answer: [answer.responses[0].error_code],
         )
         (result,) = response.responses
         if result.error_code != ErrorCode.UNKNOWN_TOPIC_ID:  # an earlier attempt has deleted the topic
@@ -164,7 +164,7 @@ async def apply_truncation(target: Target, plan: TruncationPlan) -> TruncationPl
     }
     failures = await _delete_records(target, topic, offsets)
     for index, error in sorted(failures.items()):
-        truncated = ", ".join(str(each) for each in offsets if each not in failures) or "none"
+        truncated = ", ".join(str(partition) for partition in offsets if partition not in failures) or "none"
         advice = f"{error.next_step} Truncated partitions: {truncated}."
         raise OperationError(error.kind, f"partition {index}: {error.reason}", advice, error.code)
     return plan
@@ -186,17 +186,23 @@ async def _delete_records(
         )
 
     led = by_leader([topic], ((topic.name, index) for index in offsets))
-    requests = {leader: request(each[topic.name]) for leader, each in led.items() if leader >= 0}
+    requests = {
+        leader: request(led_indexes[topic.name]) for leader, led_indexes in led.items() if leader >= 0
+    }
     asked = await ask_brokers(
         target, ApiKey.DELETE_RECORDS, requests, DeleteRecordsResponse, timeout=target.timeout
     )
     silent = {-1: refusal(ErrorCode.LEADER_NOT_AVAILABLE, "there is no leader"), **asked.failures}
     failures = {index: silent[leader] for leader in led.keys() & silent for index in led[leader][topic.name]}
-    for each in (each for response in asked.responses.values() for each in response.topics[0].partitions):
-        if each.error_code == ErrorCode.POLICY_VIOLATION:
-            failures[each.partition_index] = refusal(
-                each.error_code, "the topic is only compacted", "Set cleanup.policy=compact,delete first."
+    for partition in (
+        partition for response in asked.responses.values() for partition in response.topics[0].partitions
+    ):
+        if partition.error_code == ErrorCode.POLICY_VIOLATION:
+            failures[partition.partition_index] = refusal(
+                partition.error_code,
+                "the topic is only compacted",
+                "Set cleanup.policy=compact,delete first.",
             )
-        elif each.error_code:
-            failures[each.partition_index] = refusal(each.error_code, needs="DELETE")
+        elif partition.error_code:
+            failures[partition.partition_index] = refusal(partition.error_code, needs="DELETE")
     return failures

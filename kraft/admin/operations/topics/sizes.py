@@ -74,9 +74,11 @@ async def replica_sizes(target: Target, topics: Iterable[CachedTopic] | None = N
     sizes: dict[PartitionKey, dict[int, int]] = {}
     for broker_id, response in asked.responses.items():
         for topic in (topic for directory in response.results for topic in directory.topics):
-            for each in topic.partitions:
-                if not each.is_future_key:
-                    sizes.setdefault((topic.name, each.partition_index), {})[broker_id] = each.partition_size
+            for partition in topic.partitions:
+                if not partition.is_future_key:
+                    sizes.setdefault((topic.name, partition.partition_index), {})[broker_id] = (
+                        partition.partition_size
+                    )
     return ReplicaSizes(sizes, asked.gaps)
 
 
@@ -88,7 +90,7 @@ async def bucket_sizes(target: Target, on_disks: ReplicaSizes) -> dict[str, int]
         status = await visible_status(target, min(map(min, on_disks.sizes.values())), is_glance=True)
     except OperationError:
         return {}
-    return {each.name: each.size for each in status.topics if status.url or each.needs_origin}
+    return {topic.name: topic.size for topic in status.topics if status.url or topic.needs_origin}
 
 
 async def topic_storage(
@@ -96,19 +98,19 @@ async def topic_storage(
 ) -> dict[str, TopicStorage]:
     """The storage by topic. Only topics that are not `known` are asked for; a failure leaves them out."""
     kept = {
-        each.name: known[each.name]
-        for each in topics
-        if each.name in known and known[each.name].topic_id == each.topic_id
+        topic.name: known[topic.name]
+        for topic in topics
+        if topic.name in known and known[topic.name].topic_id == topic.topic_id
     }
-    missing = [each for each in topics if each.name not in kept]
+    missing = [topic for topic in topics if topic.name not in kept]
     for first in range(0, len(missing), RESOURCES_PER_REQUEST):
         part = missing[first : first + RESOURCES_PER_REQUEST]
         try:
             async with asyncio.timeout(target.broker_timeout):
-                described = await topic_values(target, [each.name for each in part], (_POLICY, _TIERED))
+                described = await topic_values(target, [topic.name for topic in part], (_POLICY, _TIERED))
         except OperationError, TimeoutError:
             break
-        configs = {each.name: each.values() for each in described.resources}
+        configs = {resource.name: resource.values() for resource in described.resources}
         for topic in part:
             values = configs.get(topic.name, {})
             kept[topic.name] = TopicStorage(

@@ -59,7 +59,9 @@ async def plan_hanging_abort(
     found = await open_transactions(
         target, select_partitions(await require_topic(target, topic), [partition])
     )
-    candidates = [each for each in found.transactions if each.start_offset == start_offset]
+    candidates = [
+        transaction for transaction in found.transactions if transaction.start_offset == start_offset
+    ]
     hanging = await hanging_among(target, candidates)
     if hanging.transactions:
         return hanging.transactions[0]

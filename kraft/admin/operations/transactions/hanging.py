@@ -70,7 +70,11 @@ async def hanging_in(
     partitions = [key for topic in topics for key in select_partitions(topic)]
     found = await open_transactions(target, partitions, topics)
     latest = time.time() * 1000 - older_than_ms
-    old = [each for each in found.transactions if not older_than_ms or each.last_write_ms <= latest]
+    old = [
+        transaction
+        for transaction in found.transactions
+        if not older_than_ms or transaction.last_write_ms <= latest
+    ]
     hanging = await hanging_among(target, old)
     return PartitionTransactions(hanging.transactions, tuple(dict.fromkeys(found.gaps + hanging.gaps)))
 
@@ -78,22 +82,24 @@ async def hanging_in(
 async def hanging_among(target: Target, candidates: Sequence[PartitionTransaction]) -> PartitionTransactions:
     """Take steps 2 and 3 for open transactions."""
     copied = await copied_topics(target) if candidates else {}
-    if not (candidates := [each for each in candidates if each.topic not in copied]):
+    if not (candidates := [transaction for transaction in candidates if transaction.topic not in copied]):
         return PartitionTransactions(())
-    known = await list_transactions(target, producer_ids={each.producer_id for each in candidates})
+    known = await list_transactions(
+        target, producer_ids={transaction.producer_id for transaction in candidates}
+    )
     if abandoned(candidates, known) and await hides_transactions(target):
         gap = "this principal may not describe all transactional ids"
         known = TransactionList(known.transactions, (*known.gaps, gap))
-    suspects = {each.position for each in abandoned(candidates, known)}
+    suspects = {transaction.position for transaction in abandoned(candidates, known)}
     again = await open_transactions(target, sorted({position[:2] for position in suspects}))
-    hanging = tuple(each for each in again.transactions if each.position in suspects)
+    hanging = tuple(transaction for transaction in again.transactions if transaction.position in suspects)
     return PartitionTransactions(hanging, known.gaps + again.gaps)
 
 
 async def copied_topics(target: Target) -> dict[str, str]:
     """The mirror of each topic whose open transactions belong to the source's coordinators."""
     topics = read_only_topics(await visible_mirrors(target))
-    return {name: each.mirror for name, each in topics.items() if each.state is not MirrorState.PREPARING}
+    return {name: topic.mirror for name, topic in topics.items() if topic.state is not MirrorState.PREPARING}
 
 
 def abandoned(
@@ -103,12 +109,12 @@ def abandoned(
 
     If the listing has gaps, an unlisted producer is left out.
     """
-    tracked = {each.producer_id: each.partitions for each in known.transactions}
+    tracked = {transaction.producer_id: transaction.partitions for transaction in known.transactions}
     return [
-        each
-        for each in candidates
-        if (each.producer_id in tracked or not known.gaps)
-        and each.partition not in tracked.get(each.producer_id, {}).get(each.topic, ())
+        transaction
+        for transaction in candidates
+        if (transaction.producer_id in tracked or not known.gaps)
+        and transaction.partition not in tracked.get(transaction.producer_id, {}).get(transaction.topic, ())
     ]
 
 
@@ -141,11 +147,13 @@ async def open_transactions(
 
     await repeat_until(attempt, bool, target.broker_timeout)
     gaps = tuple(dict.fromkeys(filter(None, failures.values())))
-    return PartitionTransactions(tuple(sorted(found, key=lambda each: each.position)), gaps)
+    return PartitionTransactions(tuple(sorted(found, key=lambda transaction: transaction.position)), gaps)
 
 
 def _request(topics: dict[str, list[int]]) -> DescribeProducersRequest:
-    return DescribeProducersRequest([DescribeProducersRequest.TopicRequest(*each) for each in topics.items()])
+    return DescribeProducersRequest(
+        [DescribeProducersRequest.TopicRequest(*topic_indexes) for topic_indexes in topics.items()]
+    )
 
 
 def _open_in(response: DescribeProducersResponse, leader: int) -> Iterator[PartitionTransaction]:
@@ -154,14 +162,14 @@ def _open_in(response: DescribeProducersResponse, leader: int) -> Iterator[Parti
             topic.name,
             partition.partition_index,
             leader,
-            each.current_txn_start_offset,
-            each.producer_id,
-            each.producer_epoch,
-            each.coordinator_epoch,
-            each.last_timestamp,
+            producer.current_txn_start_offset,
+            producer.producer_id,
+            producer.producer_epoch,
+            producer.coordinator_epoch,
+            producer.last_timestamp,
         )
         for topic in response.topics
         for partition in topic.partitions
-        for each in partition.active_producers
-        if each.current_txn_start_offset >= 0
+        for producer in partition.active_producers
+        if producer.current_txn_start_offset >= 0
     )

@@ -56,7 +56,9 @@ async def list_transactions(
         target, CoordinatorType.TRANSACTION, ApiKey.LIST_TRANSACTIONS, request, ListTransactionsResponse
     )
     brokers = {
-        each.transactional_id: broker for broker, got in responses.items() for each in got.transaction_states
+        state.transactional_id: broker
+        for broker, got in responses.items()
+        for state in got.transaction_states
     }
     coordinators = Coordinators(target, CoordinatorType.TRANSACTION, brokers, target.broker_timeout)
     found = await coordinators.ask(list(brokers), _DESCRIBE)
@@ -71,7 +73,9 @@ async def describe_transaction(target: Target, transactional_id: str) -> Transac
     coordinators = Coordinators(target, CoordinatorType.TRANSACTION)
     found = await coordinators.ask([transactional_id], _DESCRIBE)
     if any(error.code is ErrorCode.TRANSACTIONAL_ID_NOT_FOUND for error in found.failures.values()):
-        known = (each.transactional_id for each in (await list_transactions(target)).transactions)
+        known = (
+            transaction.transactional_id for transaction in (await list_transactions(target)).transactions
+        )
         raise not_found("transactional id", transactional_id, known, "See `kraft transactions list`.")
     return _details(found.require(transactional_id), coordinators)
 
@@ -81,7 +85,7 @@ async def hides_transactions(target: Target) -> bool:
     coordinators = Coordinators(target, CoordinatorType.TRANSACTION, timeout=target.broker_timeout)
     found = await coordinators.ask([_ARBITRARY_ID], _DESCRIBE)
     return any(
-        each.code is ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED for each in found.failures.values()
+        failure.code is ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED for failure in found.failures.values()
     )
 
 
@@ -94,12 +98,12 @@ def _details(state: _State, coordinators: Coordinators) -> TransactionDetails:
         state.producer_epoch,
         state.transaction_timeout_ms,
         state.transaction_start_time_ms if state.transaction_state in _OPEN_STATES else None,
-        dict(sorted((each.topic, tuple(sorted(each.partitions))) for each in state.topics)),
+        dict(sorted((topic.topic, tuple(sorted(topic.partitions))) for topic in state.topics)),
     )
 
 
 def _states(response: DescribeTransactionsResponse) -> Iterator[tuple[str, int, _State]]:
-    return ((each.transactional_id, each.error_code, each) for each in response.transaction_states)
+    return ((state.transactional_id, state.error_code, state) for state in response.transaction_states)
 
 
 _DESCRIBE: Final = CoordinatorQuery(

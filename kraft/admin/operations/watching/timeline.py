@@ -69,7 +69,7 @@ class Timeline:
                 self._states[node.node_id] = node.state
                 text = f"{node.roles[0]} {node.node_id} is {node.state}"
                 yield ClusterEvent(now_ms, "node", text, node.state != "up", node.node_id)
-        present = {each.node_id for each in overview.nodes}
+        present = {node.node_id for node in overview.nodes}
         if self._overview:
             for node in self._overview.brokers:
                 if node.node_id not in present:

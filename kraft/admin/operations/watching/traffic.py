@@ -78,9 +78,9 @@ class TrafficSeries:
     ) -> None:
         """Add the rates since the previous measurement. `now` is monotonic; `now_ms` labels the points."""
         if self._measured_at is not None and now > self._measured_at:
-            known = [each for each in topics if self._topic_ids.get(each.name) == each.topic_id]
+            known = [topic for topic in topics if self._topic_ids.get(topic.name) == topic.topic_id]
             self._add_rates(known, measures, now - self._measured_at, now_ms)
-        self._topic_ids = {each.name: each.topic_id for each in topics}
+        self._topic_ids = {topic.name: topic.topic_id for topic in topics}
         self.measures = measures
         self._measured_at = now
         self.measured_ms = now_ms
@@ -114,7 +114,7 @@ class TrafficSeries:
                     of_brokers[partition.leader].add(records, size)
             points = known.get(topic.name) or deque(maxlen=MAX_TOPIC_POINTS)
             self.topic_rates[topic.name] = points
-            points += [shared.setdefault(each, each) for each in of_topic.points(seconds, now_ms)]
+            points += [shared.setdefault(point, point) for point in of_topic.points(seconds, now_ms)]
         self.broker_rates = {
             broker: point
             for broker in sorted(of_brokers)

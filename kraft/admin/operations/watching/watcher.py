@@ -185,10 +185,10 @@ class ClusterWatcher:
         self._change = asyncio.Event()
 
     def _partition_count(self) -> int:
-        return sum(len(each.partitions) for each in self._listed)
+        return sum(len(topic.partitions) for topic in self._listed)
 
     def _measured_count(self) -> int:
-        return self._partition_count() + sum(1 + len(each.offsets) for each in self.groups.groups)
+        return self._partition_count() + sum(1 + len(group.offsets) for group in self.groups.groups)
 
     async def _probe_and_survey(self, surveyor: Surveyor) -> None:
         """Probe and survey, each only if it is due."""
@@ -262,7 +262,7 @@ class ClusterWatcher:
             self._hidden_groups = await hidden_groups(self._target)
             with suppress(OperationError):  # the last known marks stay
                 mirrored = read_only_topics(await visible_mirrors(self._target))
-                self.mirrored = {name: each.mirror for name, each in mirrored.items()}
+                self.mirrored = {name: topic.mirror for name, topic in mirrored.items()}
         topics = await fetch_topics(self._target)
         now = self._clock.monotonic()
         now_ms = self._clock.wall_ms()
@@ -288,5 +288,5 @@ class ClusterWatcher:
 
 def _node_states(survey: Survey) -> object:
     quorum = quorum_of(survey)
-    controllers = quorum and (quorum.epoch, [each.state for each in quorum.voters])
+    controllers = quorum and (quorum.epoch, [voter.state for voter in quorum.voters])
     return survey.brokers, sorted(survey.unreachable), controllers

@@ -64,12 +64,12 @@ def elections(message: ElectLeadersRequest) -> Iterator[str]:
 def reassignments(message: AlterPartitionReassignmentsRequest) -> Iterator[str]:
     """The changes of AlterPartitionReassignments."""
     for topic in message.topics:
-        for each in topic.partitions:
-            partition = f"{topic.name}-{each.partition_index}"
-            if each.replicas is None:
+        for asked in topic.partitions:
+            partition = f"{topic.name}-{asked.partition_index}"
+            if asked.replicas is None:
                 yield f"cancel the reassignment of {partition}"
             else:
-                yield f"reassign {partition} to {numbers(each.replicas)}"
+                yield f"reassign {partition} to {numbers(asked.replicas)}"
 
 
 def log_dirs(message: AlterReplicaLogDirsRequest) -> Iterator[str]:
@@ -93,7 +93,7 @@ def quotas(message: AlterClientQuotasRequest) -> Iterator[str]:
     for entry in filter(
         attrgetter("ops"), message.entries
     ):  # entries without a line would make one long step
-        parts = ((each.entity_type, each.entity_name) for each in entry.entity[:3])
+        parts = ((part.entity_type, part.entity_name) for part in entry.entity[:3])
         entity = ",".join(f"{kind}={'<default>' if name is None else name}" for kind, name in parts)
         for op in entry.ops:
             yield f"delete {op.key} of {entity}" if op.remove else f"set {op.key}={op.value} of {entity}"
@@ -101,7 +101,7 @@ def quotas(message: AlterClientQuotasRequest) -> Iterator[str]:
 
 def features(message: UpdateFeaturesRequest) -> Iterator[str]:
     """The changes of UpdateFeatures."""
-    return (f"set {each.feature}={each.max_version_level}" for each in message.feature_updates)
+    return (f"set {update.feature}={update.max_version_level}" for update in message.feature_updates)
 
 
 def unregistration(message: UnregisterBrokerRequest) -> Iterator[str]:
@@ -143,24 +143,27 @@ def unregistered_controller(message: UnregisterControllerRequest) -> Iterator[st
 def users(message: AlterUserScramCredentialsRequest) -> Iterator[str]:
     """The changes of AlterUserScramCredentials."""
     for verb, credentials in (("delete", message.deletions), ("set", message.upsertions)):
-        for each in credentials:
-            yield f"{verb} the {_MECHANISMS.get(each.mechanism, 'unknown')} password of {each.name}"
+        for credential in credentials:
+            mechanism = _MECHANISMS.get(credential.mechanism, "unknown")
+            yield f"{verb} the {mechanism} password of {credential.name}"
 
 
 def created_acls(message: CreateAclsRequest) -> Iterator[str]:
     """The changes of CreateAcls."""
-    for each in message.creations:
-        resource = _resource(each.resource_type, each.resource_pattern_type, each.resource_name)
-        grant = _grant(each.permission_type, each.principal, each.operation)
-        yield f"create {grant} on {resource} from {each.host}"
+    for creation in message.creations:
+        resource = _resource(creation.resource_type, creation.resource_pattern_type, creation.resource_name)
+        grant = _grant(creation.permission_type, creation.principal, creation.operation)
+        yield f"create {grant} on {resource} from {creation.host}"
 
 
 def deleted_acls(message: DeleteAclsRequest) -> Iterator[str]:
     """The changes of DeleteAcls."""
-    for each in message.filters:
-        resource = _resource(each.resource_type_filter, each.pattern_type_filter, each.resource_name_filter)
-        grant = _grant(each.permission_type, each.principal_filter, each.operation)
-        yield f"delete {grant} on {resource} from {_text(each.host_filter)}"
+    for acl_filter in message.filters:
+        resource = _resource(
+            acl_filter.resource_type_filter, acl_filter.pattern_type_filter, acl_filter.resource_name_filter
+        )
+        grant = _grant(acl_filter.permission_type, acl_filter.principal_filter, acl_filter.operation)
+        yield f"delete {grant} on {resource} from {_text(acl_filter.host_filter)}"
 
 
 def _grant(permission: int, principal: str | None, operation: int) -> str:

@@ -82,7 +82,7 @@ def alter_quotas(_: Screening, message: AlterClientQuotasRequest, denial: Denial
     entries = []
     for entry in message.entries:
         entity = yield from collect(
-            make.EntityData(each.entity_type, each.entity_name) for each in entry.entity
+            make.EntityData(part.entity_type, part.entity_name) for part in entry.entity
         )
         entries.append(make(*denial, entity))
         yield

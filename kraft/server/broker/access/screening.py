@@ -92,7 +92,9 @@ class Screening:
 
     def operations(self, kind: ResourceType, name: str) -> frozenset[AclOperation]:
         """The client's authorized operations on a resource."""
-        return frozenset(each for each in _OPERATIONS[kind] if self.would_allow(each, kind, name))
+        return frozenset(
+            operation for operation in _OPERATIONS[kind] if self.would_allow(operation, kind, name)
+        )
 
     def name_of(self, topic_id: UUID | None) -> str | None:
         """The name of the topic with this id; None if the id is unknown."""
@@ -164,4 +166,4 @@ def refuse_partitions[T](
 
 def partition_indexes(topic: Any) -> Iterable[int]:
     """The indexes of a requested topic whose partitions are structs."""
-    return (each.partition_index for each in topic.partitions)
+    return (partition.partition_index for partition in topic.partitions)

@@ -176,7 +176,7 @@ class BrokerLinks(Part):
 
     def unreachable(self) -> Iterator[int]:
         """The brokers whose links are down."""
-        return (each for each in sorted(self._unlinked) if self._peers[each].is_down)
+        return (broker_id for broker_id in sorted(self._unlinked) if self._peers[broker_id].is_down)
 
     async def close(self) -> None:
         """Close every link."""

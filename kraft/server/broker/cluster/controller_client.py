@@ -178,10 +178,10 @@ class ControllerClient:
         A controller from an earlier image of its machine may have elected itself, or the link may lead to
         another cluster.
         """
-        others = [each for each in self.peers.values() if each is not refuser and each.connected]
-        asked = (each.call(KNOWN_QUORUM, None, timeout=_WITNESS_TIMEOUT) for each in others)
+        others = [peer for peer in self.peers.values() if peer is not refuser and peer.connected]
+        asked = (peer.call(KNOWN_QUORUM, None, timeout=_WITNESS_TIMEOUT) for peer in others)
         replies = await asyncio.gather(*asked, return_exceptions=True)
-        leaders = [each.value.get("leader_id") for each in replies if not isinstance(each, BaseException)]
+        leaders = [reply.value.get("leader_id") for reply in replies if not isinstance(reply, BaseException)]
         return bool(leaders) and refuser.peer_id not in leaders
 
     def _describe(self, peer: Peer) -> str:

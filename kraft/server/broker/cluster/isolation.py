@@ -150,7 +150,9 @@ class Isolation(Part):
         """Ask the other brokers while no controller replies, until cancelled."""
         while True:
             await self._in_doubt.wait()
-            await asyncio.gather(*(self._ask(each.broker_id, self._monotonic()) for each in self._asked()))
+            await asyncio.gather(
+                *(self._ask(broker.broker_id, self._monotonic()) for broker in self._asked())
+            )
             pause = _ASK_MANY_AGAIN_AFTER if is_large(self._metadata.image) else _ASK_AGAIN_AFTER
             await asyncio.sleep(self._timeout * pause)
             self._in_doubt.clear()

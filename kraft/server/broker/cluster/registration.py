@@ -38,7 +38,7 @@ class BrokerAddresses(msgspec.Struct, frozen=True):
 def online_ids(identity: BrokerIdentity, directories: LogDirectories) -> dict[str, UUID]:
     """The ids of the online log directories, by path."""
     ids = zip(directories.paths, identity.log_dirs, strict=False)
-    return {path: each for path, each in ids if path in directories.states.online}
+    return {path: directory_id for path, directory_id in ids if path in directories.states.online}
 
 
 def registration(
@@ -91,7 +91,7 @@ def highest_producer_id(partitions: Iterable[LocalReplica], image: MetadataImage
     """The highest of this cluster's own producer ids that any of these logs knows, -1 without one."""
     end = own_producer_ids_end(image)
     known = (producer_id for replica in partitions for producer_id in _producers_since_copy(replica))
-    return max((each for each in known if each < end), default=-1)
+    return max((known_id for known_id in known if known_id < end), default=-1)
 
 
 def _producers_since_copy(replica: LocalReplica) -> Iterable[int]:

@@ -50,7 +50,7 @@ def _measure(replicas: tuple[LocalReplica, ...]) -> Steps[SizeReport]:
     sizes: dict[str, dict[int, int]] = {}
 
     def measure(some: list[LocalReplica]) -> None:
-        found.extend((size, each.topic, each.index) for each in some if (size := each.log.size))
+        found.extend((size, replica.topic, replica.index) for replica in some if (size := replica.log.size))
 
     def arrange(some: list[tuple[int, str, int]]) -> None:
         for size, topic, index in some:

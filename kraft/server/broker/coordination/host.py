@@ -382,7 +382,7 @@ class ShardHost[S: Shard]:
                 ErrorCode.MESSAGE_TOO_LARGE, f"a decision of {size} bytes, {room} fit into a batch"
             )
         if producer is not None and any(
-            each.ended_producer == producer.producer_id for each in self._in_writing
+            batch.ended_producer == producer.producer_id for batch in self._in_writing
         ):
             # The log still shows the transaction as open, so these records were not verified. Behind the
             # marker, they would begin a transaction that nobody ends.
@@ -404,10 +404,10 @@ class ShardHost[S: Shard]:
             producer_id = producer.producer_id
             producer_epoch = producer.producer_epoch
         transactional = producer is not None
-        for offset, each in enumerate(written, first_offset):
-            key = each.key
-            value = each.value
-            timestamp = each.timestamp_ms if each.timestamp_ms >= 0 else now_ms
+        for offset, log_record in enumerate(written, first_offset):
+            key = log_record.key
+            value = log_record.value
+            timestamp = log_record.timestamp_ms if log_record.timestamp_ms >= 0 else now_ms
             self._records.append((timestamp, key, value))
             record = LogRecord(key, value, timestamp, offset, producer_id, producer_epoch, transactional)
             self.shard.replay(record)

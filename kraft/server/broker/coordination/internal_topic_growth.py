@@ -114,8 +114,10 @@ def next_command(image: MetadataImage, topic: TopicImage, wanted: TopicShape) ->
     if current is None or wanted.min_isr is None:
         return None
     # The value of a newly created topic. An operator may have set `current` higher.
-    min_isr = min(wanted.min_isr, *(len(each.replicas) for each in topic.partitions))
-    if int(current) >= min_isr or any(len(each.isr) < len(each.replicas) for each in topic.partitions):
+    min_isr = min(wanted.min_isr, *(len(partition.replicas) for partition in topic.partitions))
+    if int(current) >= min_isr or any(
+        len(partition.isr) < len(partition.replicas) for partition in topic.partitions
+    ):
         return None
     change = ConfigAlteration(MIN_ISR, AlterConfigOp.SET, str(min_isr))
     return IncrementalAlterConfigs((AlterConfigsResource(ConfigResourceType.TOPIC, topic.name, (change,)),))
@@ -135,7 +137,7 @@ def _check(reply: Reply) -> None:
 
 def _on_other_machines(image: MetadataImage, brokers: Iterable[int], replicas: Iterable[int]) -> list[int]:
     taken = machines_of(image.brokers, replicas)
-    return [each for each in brokers if image.brokers[each].machine not in taken]
+    return [broker_id for broker_id in brokers if image.brokers[broker_id].machine not in taken]
 
 
 def _added(image: MetadataImage, topic: TopicImage, wanted: int) -> Iterator[Reassignment]:
@@ -145,20 +147,24 @@ def _added(image: MetadataImage, topic: TopicImage, wanted: int) -> Iterator[Rea
     """
     least = GROWN_REPLICAS if is_enabled(image) else 0
     lacking = [
-        (number, each)
-        for number, each in enumerate(topic.partitions)
-        if least <= len(each.replicas) < wanted and not each.adding and not each.removing
+        (number, partition)
+        for number, partition in enumerate(topic.partitions)
+        if least <= len(partition.replicas) < wanted and not partition.adding and not partition.removing
     ]
     if not lacking:
         return
-    racks_of = {each.broker_id: each.rack for each in image.brokers.values() if each.active}
-    active = {each: rack for each, rack in racks_of.items() if takes_new_replicas(image, image.brokers[each])}
-    held = Counter(replica for each in topic.partitions for replica in each.replicas)
+    racks_of = {broker.broker_id: broker.rack for broker in image.brokers.values() if broker.active}
+    active = {
+        broker_id: rack
+        for broker_id, rack in racks_of.items()
+        if takes_new_replicas(image, image.brokers[broker_id])
+    }
+    held = Counter(replica for partition in topic.partitions for replica in partition.replicas)
     for number, partition in lacking:
         replicas = list(partition.replicas)
         while len(replicas) < wanted and (free := _on_other_machines(image, active, replicas)):
             racks = {racks_of.get(replica) for replica in replicas}
-            chosen = min(free, key=lambda each: (active[each] in racks, held[each], each))
+            chosen = min(free, key=lambda broker_id: (active[broker_id] in racks, held[broker_id], broker_id))
             held[chosen] += 1
             replicas.append(chosen)
         if len(replicas) > len(partition.replicas):

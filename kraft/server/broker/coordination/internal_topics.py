@@ -105,7 +105,9 @@ class InternalTopics:
         # Kafka waits for one broker per replica, so a small cluster would wait for ever.
         # `internal_topic_growth` adds the missing replicas when brokers join.
         image = self._metadata.image
-        machines = count_machines(each for each in image.brokers.values() if takes_new_replicas(image, each))
+        machines = count_machines(
+            broker for broker in image.brokers.values() if takes_new_replicas(image, broker)
+        )
         replicas = min(wanted.replicas, max(machines, 1))
         partitions = 1
         values = dict(INTERNAL_TOPIC_CONFIGS[name])
@@ -114,7 +116,7 @@ class InternalTopics:
             values["segment.bytes"] = str(max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES))
         if wanted.min_isr is not None:
             values["min.insync.replicas"] = str(min(wanted.min_isr, replicas))
-        configs = (ConfigEntry(*each) for each in values.items())
+        configs = (ConfigEntry(*config) for config in values.items())
         return NewTopic(name, partitions, replicas, configs=tuple(configs))
 
 

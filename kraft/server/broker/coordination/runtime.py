@@ -295,7 +295,7 @@ class CoordinatorRuntime[S: Shard]:
     def partition_counts(self) -> dict[str, int]:
         """The number of partitions in each of Kafka's states of a coordinator."""
         loads = [state for state in self._states.values() if isinstance(state, _Loading)]
-        failed = sum(each.failed for each in loads)
+        failed = sum(load.failed for load in loads)
         return {"loading": len(loads) - failed, "active": len(self._states) - len(loads), "failed": failed}
 
     def shard(self, index: int) -> S | None:

@@ -51,4 +51,4 @@ class BuiltLogs:
 
     def drop(self, path: str) -> None:
         """Forget the logs in a log directory that has gone offline."""
-        self._whole = {key: each for key, each in self._whole.items() if parent_of(each[0]) != path}
+        self._whole = {key: built for key, built in self._whole.items() if parent_of(built[0]) != path}

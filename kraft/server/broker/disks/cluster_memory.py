@@ -80,8 +80,8 @@ class ClusterMemory:
 
     def drop(self, path: str) -> None:
         """Write no more to a log directory that has gone offline."""
-        self._paths = tuple(each for each in self._paths if each != path)
-        self._without_id = [each for each in self._without_id if each != path]
+        self._paths = tuple(other for other in self._paths if other != path)
+        self._without_id = [other for other in self._without_id if other != path]
         self._topics = None  # a write that was interrupted is repeated
 
     def accepts(self, image: MetadataImage) -> bool:

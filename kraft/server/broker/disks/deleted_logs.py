@@ -36,9 +36,9 @@ class DeletedLogs:
 
         Their files stay open for running syncs and fetches. Remove them only after earlier syncs end.
         """
-        deleted = [each for each, due in self._due.items() if due <= due_by]
-        for each in deleted:
-            del self._due[each]
+        deleted = [log for log, due in self._due.items() if due <= due_by]
+        for log in deleted:
+            del self._due[log]
         return deleted
 
     def remove(self, deleted: Iterable[Deleted] | None = None) -> None:

@@ -67,7 +67,9 @@ class DirectoryStates:
         if partition is not None:
             for member in partition.former_isr:
                 if member.broker_id == self._node_id and member.log_dirs:
-                    return [path for path, each in self.ids.items() if each in member.log_dirs]
+                    return [
+                        path for path, directory_id in self.ids.items() if directory_id in member.log_dirs
+                    ]
         return None
 
     def cordon(self, names: Iterable[str]) -> None:
@@ -103,7 +105,7 @@ class DirectoryStates:
 
     def _take_offline(self, path: str, reason: str) -> None:
         self.offline[path] = reason
-        self.online = tuple(each for each in self.online if each != path)
+        self.online = tuple(other for other in self.online if other != path)
         self._events.error(
             "log_dir.offline",
             directory=path,

@@ -90,7 +90,9 @@ class DirectoryWatch(Part):
             return
         offline = tuple(states.ids[path] for path in states.offline if path in states.ids)
         cordoned = tuple(
-            each for path, each in states.ids.items() if path in states.cordoned and path in states.online
+            directory_id
+            for path, directory_id in states.ids.items()
+            if path in states.cordoned and path in states.online
         )
         replicas = self._unconfirmed_replicas()
         is_confirmed = not replicas and set(broker.log_dirs).isdisjoint(offline)

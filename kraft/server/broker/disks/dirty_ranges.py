@@ -90,7 +90,7 @@ class DirtyRanges:
         """Set the limits by the room below the throttle. Two pieces are allowed in any case."""
 
         def limit(share: float) -> int:
-            return self.size + min((each.room(share) for each in pages), default=MOST_BYTES)
+            return self.size + min((dirty.room(share) for dirty in pages), default=MOST_BYTES)
 
         self._writes_from = max(PIECE, min(limit(WRITES_FROM), MOST_BYTES))
         self._waits_from = max(2 * PIECE, limit(WAITS_FROM))

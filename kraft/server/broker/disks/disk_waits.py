@@ -41,7 +41,7 @@ class DiskWaits:
     def next_round(self) -> None:
         """Renew the shares, and release the writers whose disks have caught up."""
         self._written.clear()
-        for wait in [each for each, (path, _) in self._waiting.items() if not self._is_behind(path)]:
+        for wait in [waiter for waiter, (path, _) in self._waiting.items() if not self._is_behind(path)]:
             self._end(wait)
 
     def release_all(self) -> None:

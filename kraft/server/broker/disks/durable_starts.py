@@ -49,7 +49,9 @@ class DurableStarts(Part):
     async def save(self, starts: Mapping[LocalReplica, int], timeout: float) -> bool:
         """Whether all live replicas of these leaders have saved the offsets within `timeout` seconds."""
         deadline = self._base.clock.monotonic() + max(timeout, CALL_TIMEOUT)
-        while not all(await asyncio.gather(*(self._ask(*each) for each in self._by_broker(starts).items()))):
+        while not all(
+            await asyncio.gather(*(self._ask(*question) for question in self._by_broker(starts).items()))
+        ):
             if self._base.clock.monotonic() >= deadline:
                 return False
             await asyncio.sleep(RETRY_PAUSE)

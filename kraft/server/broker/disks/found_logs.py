@@ -28,10 +28,10 @@ class FoundLog(NamedTuple):
 
 def choose_log(storage: Storage, name: str, logs: Sequence[FoundLog], tied: Collection[str]) -> FoundLog:
     """The log that counts, or any log if none does. Raises StorageError if several with records count."""
-    counting = [each for each in logs if each.parent in tied]
-    used = [each for each in counting or logs if not _is_unused(storage, f"{each.parent}/{name}")]
+    counting = [log for log in logs if log.parent in tied]
+    used = [log for log in counting or logs if not _is_unused(storage, f"{log.parent}/{name}")]
     if len(used) > 1:
-        used = [each for each in used if storage.exists(f"{each.parent}/{name}/{MOVED_IN}")] or used
+        used = [log for log in used if storage.exists(f"{log.parent}/{name}/{MOVED_IN}")] or used
     if counting and len(used) > 1:
         raise ambiguous(name, used[0].parent, used[1].parent)
     return (used or counting or logs)[0]

@@ -42,9 +42,9 @@ class FullDisks(Part):
         """The report for a heartbeat, without the directories of which nothing is known."""
         volumes = ((self._reserve.volumes[path], directory_id) for path, directory_id in self._ids.items())
         return tuple(
-            DiskUse(directory_id, each.total, each.free, each.reserve, each.is_full)
-            for each, directory_id in volumes
-            if (each.total >= 0 or each.is_full) and each.path in self._directories.states.online
+            DiskUse(directory_id, volume.total, volume.free, volume.reserve, volume.is_full)
+            for volume, directory_id in volumes
+            if (volume.total >= 0 or volume.is_full) and volume.path in self._directories.states.online
         )
 
     def metadata_changed(self, delta: MetadataDelta) -> None:

@@ -149,7 +149,9 @@ class LastCleanings(Part):
     async def _announce(self) -> bool:
         """Returns whether all other replicas have caught up."""
         announcements = await self._announcements()
-        return all(await asyncio.gather(*(self._tell(*each) for each in announcements.items())))
+        return all(
+            await asyncio.gather(*(self._tell(*announcement) for announcement in announcements.items()))
+        )
 
     async def _announcements(self) -> dict[int, list[_Cleaned]]:
         base = self._base

@@ -342,7 +342,7 @@ class LogCleaner(Part):
 
     def uncleanable(self) -> list[LocalReplica]:
         """The replicas whose cleaning has failed."""
-        return [each for key in self._uncleanable if (each := self._replicas.by_key(key)) is not None]
+        return [replica for key in self._uncleanable if (replica := self._replicas.by_key(key)) is not None]
 
     def retry(self, partition: LocalReplica) -> None:
         """Make an uncleanable log eligible again."""

@@ -242,7 +242,7 @@ class LogDirectories:
         found = self._found.get(f"{topic}-{index}", ())
         key = (topic_id, index)
         returns = is_counted_on and key in self._strays
-        return any(topic_id in each.ids for each in found) or returns or key in self.built
+        return any(topic_id in log.ids for log in found) or returns or key in self.built
 
     def _open_steps(
         self, topic_id: UUID, key: tuple[str, int], config: LogConfig, is_counted_on: bool
@@ -385,12 +385,12 @@ class LogDirectories:
         """Leave at most the replica's log among the found logs of its name. Returns the paths to sync."""
         name = "{}-{}".format(*key)
         found = self._choose_found(name, topic_id) if name in self._found else None
-        others = [each for each in self._found.get(name, ()) if each is not found]
+        others = [log for log in self._found.get(name, ()) if log is not found]
         for other in others:
             if found is None:
                 self._recreated.add(key[0])
             self._set_aside(name, other, is_replaced=found is not None)
-        return [] if found is None else [each.parent for each in others]
+        return [] if found is None else [log.parent for log in others]
 
     def _take_found(self, topic_id: UUID, key: tuple[str, int]) -> _Resumed | None:
         name = "{}-{}".format(*key)
@@ -425,7 +425,7 @@ class LogDirectories:
 
     def _choose_found(self, name: str, topic_id: UUID) -> FoundLog | None:
         """The replica's log among the logs of its name, or None."""
-        logs = [each for each in self._found[name] if topic_id in each.ids]
+        logs = [log for log in self._found[name] if topic_id in log.ids]
         if len(logs) > 1:
             tied = self.states.tied_to(topic_id, int(name.rpartition("-")[2]))
             return choose_log(self._storage, name, logs, tied or ())
@@ -531,7 +531,7 @@ class LogDirectories:
         key = (topic, int(index))
         stem = stem_of(parent, name, ids.named or ids.written)
         known = self.checkpoints.left_for(parent, key, are_current=self._closed_together)
-        checkpoints = {each: {key: offset} for each, offset in known.items()}
+        checkpoints = {topic_id: {key: offset} for topic_id, offset in known.items()}
         stray = self._strays.set_aside(f"{parent}/{name}", stem, key, checkpoints)
         reason = "not assigned to this broker" if ids.readable else "its topic id is unreadable"
         if is_replaced:
@@ -572,7 +572,7 @@ class LogDirectories:
             return  # `_load` begins again without that directory
         self.offline_logs.update({(topic_id.bytes, index): None for topic_id, index in self.resumable(path)})
         for name, logs in tuple(self._found.items()):
-            self._found[name] = [each for each in logs if each.parent != path]
+            self._found[name] = [log for log in logs if log.parent != path]
             if not self._found[name]:
                 del self._found[name]
         for part in (self.deleted, self._strays, self.memory, self.built):

@@ -58,7 +58,9 @@ class LogRepairs:
         image = self._metadata.image.topics.partition(partition.topic, partition.index)
         if image is None:
             return {}
-        order = sorted(image.replicas, key=lambda each: (each != image.leader, each not in image.isr))
+        order = sorted(
+            image.replicas, key=lambda broker_id: (broker_id != image.leader, broker_id not in image.isr)
+        )
         peers = ((broker_id, self._peer_of(broker_id)) for broker_id in order)
         return {broker_id: peer for broker_id, peer in peers if peer is not None and not peer.is_down}
 

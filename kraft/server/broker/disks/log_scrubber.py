@@ -149,7 +149,7 @@ class LogScrubber(Part):
             self._refusals = {key: count for key, count in self._refusals.items() if key in keys}
             for key in self._repairs.refused.keys() - keys:
                 del self._repairs.refused[key]
-            self._reported = {each for each in self._reported if each[0] in keys}
+            self._reported = {report for report in self._reported if report[0] in keys}
             if keys:
                 self._has_damaged.set()
             await asyncio.sleep(POLL_INTERVAL * max(1.0, self._surveyed / LOGS_PER_INTERVAL))

@@ -127,7 +127,7 @@ class OffsetCheckpoints:
 
     def high_watermark_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         """Checkpoint the high watermarks, without waiting for the disk."""
-        return self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark)
+        return self._checkpoint(HIGH_WATERMARKS, partitions, lambda replica: replica.high_watermark)
 
     def write_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
         """Do all of `recovery_point_steps` at once."""
@@ -135,13 +135,13 @@ class OffsetCheckpoints:
 
     def recovery_point_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         """Checkpoint the recovery points and the log start offsets."""
-        yield from self._checkpoint(RECOVERY_POINTS, partitions, lambda each: each.log.recovery_point)
-        yield from self._checkpoint(LOG_STARTS, partitions, lambda each: each.log.start_offset)
+        yield from self._checkpoint(RECOVERY_POINTS, partitions, lambda replica: replica.log.recovery_point)
+        yield from self._checkpoint(LOG_STARTS, partitions, lambda replica: replica.log.start_offset)
 
     def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         """Checkpoint the offsets up to which logs are compacted."""
         return self._checkpoint(
-            CLEANED_OFFSETS, partitions, lambda each: each.log.compaction.cleaned_to or None
+            CLEANED_OFFSETS, partitions, lambda replica: replica.log.compaction.cleaned_to or None
         )
 
     def log_truncated(self, partition: LocalReplica) -> None:
@@ -166,11 +166,13 @@ class OffsetCheckpoints:
             if path in self._states.offline:
                 continue
             written = self.offsets(path, name) if self._unopened else {}
-            unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._unopened)
+            unopened = (entry for entry in written.items() if "{}-{}".format(*entry[0]) in self._unopened)
             here = (
-                each for each in partitions if parent_of(each.log.directory) == path or each.log.is_moving
+                replica
+                for replica in partitions
+                if parent_of(replica.log.directory) == path or replica.log.is_moving
             )
-            opened = (self._entry(path, name, each, offset_of(each)) for each in here)
+            opened = (self._entry(path, name, replica, offset_of(replica)) for replica in here)
             with self._states.tolerating():
                 yield from self.replace(path, name, chain(unopened, opened))
 
@@ -277,7 +279,7 @@ class OffsetCheckpoints:
     def _drop_deleted(self, path: str, exists: Callable[[PartitionName], bool]) -> Change:
         for name in CHECKPOINTS:
             offsets = self._written[path, name]
-            kept = {each: offset for each, offset in offsets.items() if exists(each)}
+            kept = {key: offset for key, offset in offsets.items() if exists(key)}
             if len(kept) < len(offsets):
                 yield from self._write(path, name, kept)
 

@@ -31,7 +31,7 @@ class TopicIds(NamedTuple):
     @property
     def readable(self) -> list[UUID]:
         """The distinct ids, the more reliable copy first."""
-        return [each for each in dict.fromkeys(self) if each is not None]
+        return [topic_id for topic_id in dict.fromkeys(self) if topic_id is not None]
 
 
 def read_topic_ids(storage: Storage, directory: str) -> TopicIds:

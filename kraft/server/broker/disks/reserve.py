@@ -133,7 +133,10 @@ class DiskReserve:
     def make_room(self, path: str, size: int) -> bool:
         """See `MakeRoom`."""
         path = os.path.realpath(path)  # `metadata.log.dir` may be another name of a log directory
-        roots = {os.path.realpath(each.path) + os.sep: each for each in self.volumes.values()}
+        roots = {
+            os.path.realpath(known_volume.path) + os.sep: known_volume
+            for known_volume in self.volumes.values()
+        }
         root = max(filter(path.startswith, roots), key=len, default=None)
         if root is None:
             return False

@@ -68,5 +68,5 @@ class ShortenedLogs:
 
 
 def _has_lost_records(log: Log, recovery_point: int) -> bool:
-    lacks_end = any(each.end == log.end_offset for each in log.integrity.ranges)
+    lacks_end = any(damage.end == log.end_offset for damage in log.integrity.ranges)
     return log.recovered is not None or log.end_offset < recovery_point or log.is_barred or lacks_end

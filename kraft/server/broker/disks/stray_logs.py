@@ -51,7 +51,7 @@ class StrayLogs:
     def drop(self, path: str) -> None:
         """Forget the stray logs of a log directory that has gone offline."""
         elsewhere = (
-            (key, [each for each in strays if each.rpartition("/")[0] != path])
+            (key, [stray for stray in strays if stray.rpartition("/")[0] != path])
             for key, strays in self._known.items()
         )
         self._known = {key: strays for key, strays in elsewhere if strays}

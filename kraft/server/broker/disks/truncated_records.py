@@ -60,7 +60,7 @@ class TruncatedRecords:
 
     def keep_recovered(self, directory: str, topic_id: UUID, offsets: range, rest: Iterator[Batch]) -> None:
         """Copy the batches that a recovery is about to cut, in its thread. Raises StorageError."""
-        for job in self._keep(directory, topic_id, offsets, ((each.data, each.end) for each in rest)):
+        for job in self._keep(directory, topic_id, offsets, ((batch.data, batch.end) for batch in rest)):
             job.sync()
 
     def _keep(
@@ -68,7 +68,7 @@ class TruncatedRecords:
     ) -> Iterator[Syncable]:
         kept_to = offsets.start
         directory = ""
-        sizes = [each.size for each in self._census.within(parent_of(log)) if each.is_truncated_copy]
+        sizes = [stray.size for stray in self._census.within(parent_of(log)) if stray.is_truncated_copy]
         if len(sizes) < MAX_COPIES:
             room = min(MAX_BYTES_PER_COPY, MAX_BYTES - sum(sizes), self._spare_bytes(log))
             with contextlib.suppress(StorageFullError):

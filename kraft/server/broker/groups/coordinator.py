@@ -136,8 +136,8 @@ class GroupCoordinator(Part):
 
     async def list(self, states: Collection[str], kinds: Collection[str]) -> list[ListedGroup]:
         """The groups that this broker coordinates. Raises KafkaError(COORDINATOR_LOAD_IN_PROGRESS)."""
-        wanted_states = {each.lower() for each in states}
-        wanted_kinds = {each.lower() for each in kinds}
+        wanted_states = {state.lower() for state in states}
+        wanted_kinds = {kind.lower() for kind in kinds}
         return await listing(
             self.runtime, lambda shard, *now: shard.listed(wanted_states, wanted_kinds, *now)
         )

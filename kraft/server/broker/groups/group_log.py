@@ -53,16 +53,16 @@ class GroupLog:
             self._period_ends = now + PERIOD
             self._total = 0
             self._written.clear()
-        for each in events:
-            kind = each.group_id, type(each.reason if isinstance(each, MemberEvent) else each)
+        for event in events:
+            kind = event.group_id, type(event.reason if isinstance(event, MemberEvent) else event)
             if self._written[kind] >= LINES_OF_A_KIND:
-                self._omitted[each.group_id] += 1
+                self._omitted[event.group_id] += 1
             elif self._total >= LINES_OF_ALL_GROUPS:
                 self._omitted[_ANY_GROUP] += 1
             else:
                 self._written[kind] += 1
                 self._total += 1
-                self._line(each)
+                self._line(event)
         if self._omitted and self._summary is None:
             self._summary = asyncio.get_running_loop().call_later(self._period_ends - now, self._summarise)
 

@@ -129,7 +129,7 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
             session_timeout_ms=timing.session_timeout_ms,
             assignment_interval_ms=timing.assignment_interval_ms,
             max_size=number("group.consumer.max.size"),
-            assignors=tuple(ASSIGNOR_NAMES[each] for each in assignors),
+            assignors=tuple(ASSIGNOR_NAMES[assignor] for assignor in assignors),
             migration_policy=policy,
         ),
         share_max_size=number("group.share.max.size"),

@@ -31,9 +31,9 @@ async def process_each[T, R](
         if client is not None and client.closed:
             raise asyncio.CancelledError
         part, _ = first_part(
-            items[start : start + AT_ONCE], lambda each: len(id_of(each)), CHARACTERS_AT_ONCE
+            items[start : start + AT_ONCE], lambda item: len(id_of(item)), CHARACTERS_AT_ONCE
         )
-        results += await asyncio.gather(*[run_in_parents_lane(process, each) for each in part])
+        results += await asyncio.gather(*[run_in_parents_lane(process, item) for item in part])
     return results
 
 

@@ -37,7 +37,9 @@ def withhold_when_disconnected(
 
         return handle
 
-    return {key: guarded(each) if key in _FROM_METADATA else each for key, each in handlers.items()}
+    return {
+        key: guarded(unguarded) if key in _FROM_METADATA else unguarded for key, unguarded in handlers.items()
+    }
 
 
 def _cannot_be_stale(image: MetadataImage, message: object) -> bool:
@@ -47,7 +49,7 @@ def _cannot_be_stale(image: MetadataImage, message: object) -> bool:
         return False
     known = image.topics
     topics = (
-        known.by_id.get(each.topic_id) if each.topic_id else known.get(each.name or "")
-        for each in message.topics
+        known.by_id.get(topic.topic_id) if topic.topic_id else known.get(topic.name or "")
+        for topic in message.topics
     )
     return all(topic is not None and not topic.is_replicated for topic in topics)

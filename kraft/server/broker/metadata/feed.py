@@ -171,7 +171,7 @@ class MetadataFeed(Part):
     async def _apply(self, batches: list[CommittedBatch]) -> None:
         self._loader.on_batches(batches)
         self._publish_if_caught_up()
-        self._bytes_since_pause += sum(batch_bytes(each.records) for each in batches)
+        self._bytes_since_pause += sum(batch_bytes(batch.records) for batch in batches)
         if self._bytes_since_pause >= METADATA_BYTES_PER_STEP:
             self._bytes_since_pause = 0
             await asyncio.sleep(0)  # the stream yields received items without a pause
@@ -187,7 +187,7 @@ class MetadataFeed(Part):
                     publish()
                     self._publish_if_caught_up()
             case {"batches": list(batches)}:
-                await self._apply([_batch(each) for each in batches])
+                await self._apply([_batch(batch) for batch in batches])
             case {"leader": leader, "term": int(_)} if leader is None or isinstance(leader, int):
                 if leader != self._leader_id:
                     self._leader_id = leader

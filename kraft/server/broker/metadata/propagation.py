@@ -38,8 +38,8 @@ class Propagation(Part):
         image = self._base.metadata.image
         timeout = min(self._timeout, longest)
         if timeout > 0 and not is_large(image):
-            serving = (each.broker_id for each in image.brokers.values() if not each.fenced)
-            await asyncio.gather(*(self._ask(each, image.offset, timeout) for each in serving))
+            serving = (broker.broker_id for broker in image.brokers.values() if not broker.fenced)
+            await asyncio.gather(*(self._ask(broker_id, image.offset, timeout) for broker_id in serving))
 
     async def _ask(self, broker_id: int, offset: int, timeout: float) -> None:
         peer = self._base.broker_links.peer(broker_id)

@@ -52,7 +52,7 @@ class SuspectedLeaders:
 
     def _lost(self, leaders: set[int]) -> dict[int, float]:
         """The suspected brokers, with the times at which their links broke."""
-        return {each: at for each in leaders if (at := self._broker_links.lost_at(each)) is not None}
+        return {leader: at for leader in leaders if (at := self._broker_links.lost_at(leader)) is not None}
 
     def _needs_notice(self, client: ClientSession, lost: dict[int, float]) -> bool:
         """Whether the client still needs an immediate response about these lost brokers."""
@@ -69,4 +69,4 @@ def is_librdkafka(software: tuple[str, str]) -> bool:
 
     An example is `confluent-kafka-python` with version `2.16.1-rdkafka-2.16.0`.
     """
-    return any("rdkafka" in each for each in software)
+    return any("rdkafka" in text for text in software)

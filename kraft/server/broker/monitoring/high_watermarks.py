@@ -38,7 +38,9 @@ class HighWatermarks(Part):
     ) -> dict[TopicIdPartition, OffsetRange | None]:
         """The ranges at several leaders, as in `ask`."""
         found: dict[TopicIdPartition, OffsetRange | None] = {}
-        for reply in await asyncio.gather(*(self.ask(each, list(keys)) for each, keys in by_leader.items())):
+        for reply in await asyncio.gather(
+            *(self.ask(leader, list(keys)) for leader, keys in by_leader.items())
+        ):
             found |= reply
         return found
 

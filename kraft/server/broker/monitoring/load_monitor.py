@@ -42,7 +42,7 @@ def memory_budgets(configuration: BrokerConfiguration, image: MetadataImage) -> 
     """The bytes of an idle broker, and of the budgets that a user can set."""
     requests = connection_limits(configuration).max_request_memory
     others = ("log.cleaner.dedupe.buffer.size", CACHE_BYTES)
-    return IDLE_MEMORY + requests + sum(configuration.current_budget(image, each) for each in others)
+    return IDLE_MEMORY + requests + sum(configuration.current_budget(image, key) for key in others)
 
 
 class LoadMonitor(Part):
@@ -94,9 +94,9 @@ class LoadMonitor(Part):
             cleaner_backlog_bytes=self._cleaner_backlog(),
             cleaner_behind_ms=0 if self._behind_since is None else round((now - self._behind_since) * 1000),
             coordinator_load_ms={
-                each.topic: round(max(seconds) * 1000)
-                for each in self._coordinators
-                if (seconds := _load_times(each))
+                coordinator.topic: round(max(seconds) * 1000)
+                for coordinator in self._coordinators
+                if (seconds := _load_times(coordinator))
             },
             has_compiled_kernels=IS_COMPILED,
             memory_limit_bytes=memory_share(),

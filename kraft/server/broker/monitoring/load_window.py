@@ -34,7 +34,10 @@ def busy_seconds(first: LoopSample, last: LoopSample) -> dict[str, float]:
     The rest is the CPU time that the classes do not explain. Classes are measured in wall time, so the rest
     is too low if turns had to wait for a core or a disk.
     """
-    busy = {each.value: last.usage[each].busy - first.usage[each].busy for each in WorkClass}
+    busy = {
+        work_class.value: last.usage[work_class].busy - first.usage[work_class].busy
+        for work_class in WorkClass
+    }
     return {**busy, UNCLASSIFIED: max(0.0, last.cpu - first.cpu - sum(busy.values()))}
 
 
@@ -49,9 +52,12 @@ def loop_load(samples: Sequence[LoopSample]) -> LoopLoad | None:
         window_ms=round(seconds * 1000),
         cpu=(last.cpu - first.cpu) / seconds,
         utilization={name: busy / seconds for name, busy in busy_seconds(first, last).items()},
-        delay_ms={each.value: 1000 * _mean_wait(first.usage[each], last.usage[each]) for each in WorkClass},
+        delay_ms={
+            work_class.value: 1000 * _mean_wait(first.usage[work_class], last.usage[work_class])
+            for work_class in WorkClass
+        },
         is_overloaded=sum(_is_congested(*pair) for pair in pairwise(samples)) >= OVERLOADED_INTERVALS,
-        memory_shortage=sum(each.waits_for_memory for _, each in pairwise(samples)) / (len(samples) - 1),
+        memory_shortage=sum(sample.waits_for_memory for _, sample in pairwise(samples)) / (len(samples) - 1),
     )
 
 
@@ -69,4 +75,4 @@ def _is_congested(before: LoopSample, after: LoopSample) -> bool:
         return True
     clients = after.usage[WorkClass.REQUESTS], after.usage[WorkClass.RESPONSES]
     is_core_full = after.cpu - before.cpu >= FULL_CORE * (after.at - before.at)
-    return any(each.waiting_lanes and (is_core_full or each.longest_wait >= LONG_WAIT) for each in clients)
+    return any(usage.waiting_lanes and (is_core_full or usage.longest_wait >= LONG_WAIT) for usage in clients)

@@ -92,8 +92,8 @@ def _points(encoded: bytes, shared: Attributes, limit: int) -> Steps[list[DataPo
     is_counter = data.varints.get(_TEMPORALITY) == _CUMULATIVE and bool(data.varints.get(_IS_MONOTONIC))
     name = metric.text(_NAME)
     points = []
-    for each in data.every(_POINTS)[:limit]:
-        point = yield from _read(each)
+    for encoded_point in data.every(_POINTS)[:limit]:
+        point = yield from _read(encoded_point)
         if _AS_DOUBLE in point.fixed:
             (value,) = struct.unpack("<d", point.fixed[_AS_DOUBLE])
         elif _AS_INT in point.fixed:

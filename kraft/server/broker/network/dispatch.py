@@ -114,7 +114,8 @@ class Dispatcher:
         for key in frame_handlers:
             gate.admit_frames(APIS[key])
         self._message_handlers = {
-            key: gate.guard(SERVED_APIS[key], each) for key, each in message_handlers.items()
+            key: gate.guard(SERVED_APIS[key], message_handler)
+            for key, message_handler in message_handlers.items()
         }
         self._turns = turns
         self._lanes = {key: Lane(WorkClass.RESPONSES, turns.lane.now) for key in message_handlers}

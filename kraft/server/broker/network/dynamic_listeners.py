@@ -85,7 +85,7 @@ def _served_protocol(listener: _Added) -> SecurityProtocol:
 
 def added_tls_listeners(layers: ConfigLayers) -> set[str]:
     """The names of the SSL listeners that the file lacks."""
-    return {each.name for each in _added(layers) if each.protocol is SecurityProtocol.SSL}
+    return {listener.name for listener in _added(layers) if listener.protocol is SecurityProtocol.SSL}
 
 
 async def check_listener_change(before: ConfigLayers, after: ConfigLayers, tls: NodeTls | None) -> None:
@@ -107,9 +107,9 @@ async def check_listener_change(before: ConfigLayers, after: ConfigLayers, tls: 
     if len(wanted) - len(of_file) > MAX_ADDED:
         raise ValueError(f"at most {MAX_ADDED} listeners can be added")
     stored = _added(before)  # by an earlier release, perhaps without TLS; their clients keep running
-    bound = {(each.name, each.address) for each in stored}
+    bound = {(listener.name, listener.address) for listener in stored}
     async with contextlib.AsyncExitStack() as stack:
-        for listener in sorted(_added(after), key=lambda each: each.name):
+        for listener in sorted(_added(after), key=lambda listener: listener.name):
             name, address, _ = listener
             if not _served_protocol(listener).uses_tls and tls and tls.is_required and listener not in stored:
                 raise ValueError(

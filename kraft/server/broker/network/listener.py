@@ -175,7 +175,7 @@ class Listeners:
                 await self._until_room(listener)
                 most = TLS_ACCEPTS_PER_PASS if self._uses_tls(listener) else ACCEPTS_PER_PASS
                 self._accept_others(bound, accepted, min(most, self._room(listener)))
-                admissions = [self._admit(listener, each, accepted) for each in accepted]
+                admissions = [self._admit(listener, connection, accepted) for connection in accepted]
                 for failed in await asyncio.gather(*admissions, return_exceptions=True):
                     if failed is not None:
                         raise failed

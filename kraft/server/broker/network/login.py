@@ -403,5 +403,7 @@ def _illegal_state(header: RequestHeader, body: memoryview) -> bytes:
     if key != ApiKey.METADATA:
         return _encode(header, response_class(key)(error_code=code))
     asked = decode_request(key, version, body).topics or ()
-    topics = [MetadataResponse.MetadataResponseTopic(code, each.name or "", each.topic_id) for each in asked]
+    topics = [
+        MetadataResponse.MetadataResponseTopic(code, topic.name or "", topic.topic_id) for topic in asked
+    ]
     return _encode(header, MetadataResponse(topics=topics, error_code=code))

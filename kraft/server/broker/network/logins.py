@@ -58,7 +58,8 @@ class Logins:
         while len(strangers) >= MAX_STRANGERS:
             now = self._clock.monotonic()
             if slow := next(
-                (each for each in strangers if each.client_seconds(now) >= CONTENDED_TIMEOUT), None
+                (stranger for stranger in strangers if stranger.client_seconds(now) >= CONTENDED_TIMEOUT),
+                None,
             ):
                 slow.displace()
             else:

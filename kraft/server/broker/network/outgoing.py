@@ -366,7 +366,7 @@ class Outgoing:
 
 def bytes_in_memory(parts: Iterable[ResponsePart]) -> int:
     """The bytes of a response, without the records that stay in their files."""
-    return sum([len(each) for each in parts if isinstance(each, bytes)])
+    return sum([len(part) for part in parts if isinstance(part, bytes)])
 
 
 def joined_if_small(parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
@@ -377,14 +377,14 @@ def joined_if_small(parts: Sequence[ResponsePart]) -> Sequence[ResponsePart]:
 
 def _read_if_small(parts: Sequence[ResponsePart]) -> bytes | None:
     """None for a large response, and for a slice that is cold or gone, as `Outgoing._piece` then finds."""
-    size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
+    size = sum([len(part) if isinstance(part, bytes) else part.size for part in parts])
     if size > SENDFILE_FROM:
         return None
     try:
-        for each in parts:
-            if not isinstance(each, bytes) and each.is_old and isinstance(each.kept(0, each.size), Load):
+        for part in parts:
+            if not isinstance(part, bytes) and part.is_old and isinstance(part.kept(0, part.size), Load):
                 return None
-        data = b"".join([each if isinstance(each, bytes) else each.present() for each in parts])
+        data = b"".join([part if isinstance(part, bytes) else part.present() for part in parts])
     except StorageError:
         return None
     return data if len(data) == size else None

@@ -328,7 +328,7 @@ class RequestBuffer(FrameReader):
 
     def end_write(self, buffer: memoryview, *, has_succeeded: bool) -> None:
         """Release a frame. After a failure its thread may still read the buffer, which is then given up."""
-        del self.in_writing[[id(each) for each in self.in_writing].index(id(buffer))]
+        del self.in_writing[[id(view) for view in self.in_writing].index(id(buffer))]
         if not has_succeeded and buffer is self._view:
             self._replace(self._capacity)
         if not has_succeeded or not self._memory.is_plentiful:
@@ -348,11 +348,11 @@ class RequestBuffer(FrameReader):
 
     def _avoid_writes(self) -> None:
         """Leave a buffer that a thread uses. A new one would cost as much as its write."""
-        used = {id(each) for each in self.in_writing}
+        used = {id(view) for view in self.in_writing}
         left = self._view
         if id(left) not in used:
             return
-        free = next((index for index, each in enumerate(self._spares) if id(each) not in used), None)
+        free = next((index for index, view in enumerate(self._spares) if id(view) not in used), None)
         buffer = bytearray(len(left)) if free is None else cast("bytearray", self._spares.pop(free).obj)
         self._switch_to(buffer)
         self._spares.append(left)
@@ -368,7 +368,7 @@ class RequestBuffer(FrameReader):
             self._account_spares()
 
     def _account_spares(self) -> None:
-        size = sum({id(each): len(each) for each in self._spares + self.in_writing}.values())
+        size = sum({id(buffer): len(buffer) for buffer in self._spares + self.in_writing}.values())
         if size != self._spare_bytes and self._owner is not None:
             self._spare_bytes = size
             self._memory.set(self, self._share(self.taken))

@@ -143,7 +143,7 @@ class RequestMemory:
 
     def largest_holder(self) -> tuple[Client, int] | None:
         """The client that holds the most, and its bytes."""
-        return max(self._by_client.items(), key=lambda each: each[1], default=None)
+        return max(self._by_client.items(), key=lambda usage: usage[1], default=None)
 
     @property
     def _allowance(self) -> int:
@@ -286,8 +286,8 @@ class RequestMemory:
     # -- memory that is held without use ----------------------------------------------------------
 
     def _release_spare_buffers(self) -> None:
-        for each in tuple(self._taken):
-            each.give_back()
+        for receiver in tuple(self._taken):
+            receiver.give_back()
 
     def _reclaim(self) -> None:
         now = asyncio.get_running_loop().time()
@@ -305,8 +305,8 @@ class RequestMemory:
         self._review(list(self._taken))
 
     def _review(self, receivers: list[Receiver]) -> None:
-        for each in receivers[-BUFFERS_PER_PASS:]:
-            each.review()
+        for receiver in receivers[-BUFFERS_PER_PASS:]:
+            receiver.review()
         del receivers[-BUFFERS_PER_PASS:]
         if receivers:
             asyncio.get_running_loop().call_soon(self._review, receivers)
@@ -323,7 +323,7 @@ class RequestMemory:
             self._progress.clear()
             return
         before = self._progress
-        self._progress = {each: each.progress() for each in self._taken}
+        self._progress = {receiver: receiver.progress() for receiver in self._taken}
         for receiver, (size, arrived) in tuple(self._progress.items()):
             last = before.get(receiver)
             if last is None or not size or last.size != size:

@@ -55,13 +55,15 @@ class Handshakes:
     async def until_room(self) -> None:
         """Wait until a handshake may begin. Slow clients give way, so they cannot keep others out."""
         while len(self.pending) >= MAX_PENDING:
-            for handshake in [each for each in self.pending if each.client_seconds() > CONTENDED_TIMEOUT]:
+            for handshake in [
+                handshake for handshake in self.pending if handshake.client_seconds() > CONTENDED_TIMEOUT
+            ]:
                 handshake.drop("the handshake is too slow while other clients are waiting")
             await asyncio.sleep(_ROOM_CHECK_INTERVAL)
 
     def abort(self, listener: str) -> None:
         """End the handshakes of a removed listener."""
-        for handshake in [each for each in self.pending if each.arrival.listener == listener]:
+        for handshake in [handshake for handshake in self.pending if handshake.arrival.listener == listener]:
             handshake.drop(None)
 
     def close(self) -> None:

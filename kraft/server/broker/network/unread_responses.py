@@ -73,7 +73,7 @@ class UnreadResponses:
         for reader in tuple(self._unread):
             self.count(reader)
         before = self._at_last_check
-        self._at_last_check = {each: each.position for each in self._unread}
+        self._at_last_check = {client: client.position for client in self._unread}
         for reader in sorted(self._unread, key=self._unread.__getitem__, reverse=True):
             is_stalled = reader in before and self._is_stalled(reader, reader.position - before[reader])
             if is_stalled and not self._account.has_room():

@@ -236,7 +236,7 @@ class ClientQuotas:
             self._mute_for_time(connection, account, now)
         elif not account.has_fetch_waited:
             if (limit := account.fetch) is not None:
-                size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
+                size = sum([len(part) if isinstance(part, bytes) else part.size for part in parts])
                 self._fetched[limit.bucket].record(size, limit.rate, now)
             return parts
         if not connection.is_muted or not has_throttle_time(*api):

@@ -251,7 +251,7 @@ class TransactionCoordinator:
         """See `ShardObserver`."""
         self._shards.pop(index, None)
         self._markers.forget(index)
-        for key in [each for each in self._endings if each[0] == index]:
+        for key in [key for key in self._endings if key[0] == index]:
             self._endings.pop(key).set()
 
     def committed(self, index: int, reply: Any) -> None:
@@ -270,7 +270,7 @@ class TransactionCoordinator:
             await asyncio.sleep(WATCH_INTERVAL)
             for index, shard in tuple(self._shards.items()):
                 if shard.undelivered():
-                    future = self.runtime.observe(index, lambda each, _, __: each.undelivered())
+                    future = self.runtime.observe(index, lambda state, _, __: state.undelivered())
                     future.add_done_callback(partial(self._deliver_again, index))
 
     def _deliver_again(self, index: int, future: asyncio.Future[list[Decided]]) -> None:

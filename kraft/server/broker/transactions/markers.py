@@ -86,7 +86,7 @@ class MarkerWriter:
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer WRITE_MARKERS."""
-        results = await self.write([_decode(each) for each in value])
+        results = await self.write([_decode(encoded) for encoded in value])
         return CallResult([[int(code) for code in codes] for codes in results])
 
     async def write(self, markers: Sequence[Marker]) -> MarkerCodes:
@@ -98,7 +98,9 @@ class MarkerWriter:
         """As `write`, but returns the codes directly if no marker has to wait."""
         if sum([len(marker.partitions) for marker in markers]) > MARKERS_AT_ONCE:
             return self._write_many(markers)
-        pending = [[self._write_one(marker, *each) for each in marker.partitions] for marker in markers]
+        pending = [
+            [self._write_one(marker, *partition) for partition in marker.partitions] for marker in markers
+        ]
         if all(code.done() for codes in pending for code in codes):
             return [[code.result() for code in codes] for codes in pending]
         return _results(pending)
@@ -245,7 +247,9 @@ class MarkerClient:
         if peer is None:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {broker} is not registered")
         try:
-            reply = await peer.call(WRITE_MARKERS, [_encode(each) for each in markers], timeout=CALL_TIMEOUT)
+            reply = await peer.call(
+                WRITE_MARKERS, [_encode(marker) for marker in markers], timeout=CALL_TIMEOUT
+            )
         except PeerError as error:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         return [[ErrorCode(code) for code in codes] for codes in reply.value]

@@ -118,7 +118,7 @@ class TransactionVerification:
         """Whether this broker's metadata have the partitions. The calling broker may have newer metadata."""
 
         def has_all(_: MetadataImage) -> bool:
-            return all(self._leader_of(each) is not None for each in partitions)
+            return all(self._leader_of(partition) is not None for partition in partitions)
 
         return has_all(self._metadata.image) or await self._metadata.wait_until(has_all, METADATA_TIMEOUT)
 
@@ -215,7 +215,7 @@ class TransactionVerification:
             if ErrorCode.CONCURRENT_TRANSACTIONS not in refused.values():
                 return refused
             # The previous transaction's marker has arrived meanwhile, and has revoked the verifications.
-            checks = [self._new_check(each.partition, each.producer, each.sequence) for each in checks]
+            checks = [self._new_check(check.partition, check.producer, check.sequence) for check in checks]
         return await self._run_checks(transactional_id, checks, add=True)
 
     async def _run_checks(
@@ -262,7 +262,7 @@ class TransactionVerification:
             command.transactional_id,
             producer.producer_id,
             producer.producer_epoch,
-            [list(each) for each in command.partitions],
+            [list(partition) for partition in command.partitions],
             add,
         ]
         permits = self._permits[broker]

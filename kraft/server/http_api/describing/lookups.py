@@ -57,7 +57,7 @@ def named_partition(call: RestCall, topic: TopicImage) -> tuple[int, PartitionIm
 def live_brokers(call: RestCall) -> list[BrokerImage]:
     """The brokers that a Kafka client would see, by id."""
     brokers = call.context.metadata.image.brokers
-    return [brokers[each] for each in sorted(brokers) if not brokers[each].fenced]
+    return [brokers[broker_id] for broker_id in sorted(brokers) if not brokers[broker_id].fenced]
 
 
 async def topic_configs(call: RestCall, topic: TopicImage) -> list[Any]:

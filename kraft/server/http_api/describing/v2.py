@@ -56,13 +56,13 @@ class BrokersV2(msgspec.Struct, frozen=True):
 
 async def list_topics(call: RestCall) -> web.StreamResponse:
     """Serve the names."""
-    return await _reply(call, [each.name for each in await lookups.visible_topics(call)])
+    return await _reply(call, [topic.name for topic in await lookups.visible_topics(call)])
 
 
 async def get_topic(call: RestCall) -> web.StreamResponse:
     """Serve a topic."""
     topic = await lookups.named_topic(call)
-    configs = {each.name: each.value for each in await lookups.topic_configs(call, topic)}
+    configs = {config.name: config.value for config in await lookups.topic_configs(call, topic)}
     return await _reply(call, TopicV2(topic.name, configs, await _partitions(call, topic)))
 
 
@@ -82,24 +82,29 @@ async def get_offsets(call: RestCall) -> web.StreamResponse:
     place = TopicPartition(topic.name, lookups.named_partition(call, topic)[0])
     lookup = OffsetLookup(call.client.cluster, PATIENCE, committed_only=False)
     async with asyncio.timeout(PATIENCE):
-        first, end = [(await lookup.by_time([place], each))[place].offset for each in (EARLIEST, LATEST)]
+        first, end = [
+            (await lookup.by_time([place], timestamp))[place].offset for timestamp in (EARLIEST, LATEST)
+        ]
     return await _reply(call, OffsetsV2(first, end))
 
 
 async def list_brokers(call: RestCall) -> web.StreamResponse:
     """Serve the ids."""
-    return await _reply(call, BrokersV2([each.broker_id for each in lookups.live_brokers(call)]))
+    return await _reply(call, BrokersV2([broker.broker_id for broker in lookups.live_brokers(call)]))
 
 
 async def _partitions(call: RestCall, topic: TopicImage) -> list[PartitionV2]:
     return [
-        _partition(*each)
-        async for each in in_turns(enumerate(topic.partitions), call.context.clock, WorkClass.RESPONSES)
+        _partition(*numbered)
+        async for numbered in in_turns(enumerate(topic.partitions), call.context.clock, WorkClass.RESPONSES)
     ]
 
 
 def _partition(index: int, state: PartitionImage) -> PartitionV2:
-    replicas = [ReplicaV2(each, each == state.leader, each in state.isr) for each in state.replicas]
+    replicas = [
+        ReplicaV2(broker_id, broker_id == state.leader, broker_id in state.isr)
+        for broker_id in state.replicas
+    ]
     return PartitionV2(index, state.leader, replicas)
 
 

@@ -182,7 +182,7 @@ async def describe_clusters(call: RestCall) -> web.StreamResponse:
 async def describe_brokers(call: RestCall) -> web.StreamResponse:
     """Serve the list, or the broker that the path names."""
     cluster = _cluster(call)
-    brokers = [_broker(cluster, each) for each in lookups.live_brokers(call)]
+    brokers = [_broker(cluster, broker) for broker in lookups.live_brokers(call)]
     if "broker" in call.path:
         return await call.reply(_on_named_broker(call, brokers, "No active broker has the id"))
     return await call.reply(BrokersV3(*cluster.list_head("KafkaBroker", "brokers"), brokers))
@@ -194,7 +194,7 @@ async def describe_topics(call: RestCall) -> web.StreamResponse:
     if "topic" in call.path:
         return await call.reply(_topic(cluster, await lookups.named_topic(call)))
     visible = in_turns(await lookups.visible_topics(call), call.context.clock, WorkClass.RESPONSES)
-    topics = [_topic(cluster, each) async for each in visible]
+    topics = [_topic(cluster, topic) async for topic in visible]
     return await call.reply(TopicsV3(*cluster.list_head("KafkaTopic", "topics"), topics))
 
 
@@ -202,7 +202,7 @@ async def describe_topic_configs(call: RestCall) -> web.StreamResponse:
     """Serve the list."""
     topic = await lookups.named_topic(call)
     place = _cluster(call).child("topic", topic.name)
-    configs = [_config(place, topic, each) for each in await lookups.topic_configs(call, topic)]
+    configs = [_config(place, topic, config) for config in await lookups.topic_configs(call, topic)]
     return await call.reply(TopicConfigsV3(*place.list_head("KafkaTopicConfig", "configs"), configs))
 
 
@@ -213,7 +213,7 @@ async def describe_partitions(call: RestCall) -> web.StreamResponse:
     if "partition" in call.path:
         return await call.reply(_partition(place, topic, *lookups.named_partition(call, topic)))
     states = in_turns(enumerate(topic.partitions), call.context.clock, WorkClass.RESPONSES)
-    partitions = [_partition(place, topic, *each) async for each in states]
+    partitions = [_partition(place, topic, *numbered) async for numbered in states]
     return await call.reply(PartitionsV3(*place.list_head("KafkaPartition", "partitions"), partitions))
 
 
@@ -225,15 +225,15 @@ async def describe_replicas(call: RestCall) -> web.StreamResponse:
     place = cluster.child("topic", topic.name).child("partition", index)
     replicas = [
         ReplicaV3(
-            *place.child("replica", each).head("KafkaReplica"),
+            *place.child("replica", broker_id).head("KafkaReplica"),
             topic_name=topic.name,
             partition_id=index,
-            broker_id=each,
-            is_leader=each == state.leader,
-            is_in_sync=each in state.isr,
-            broker=cluster.link(f"brokers/{each}"),
+            broker_id=broker_id,
+            is_leader=broker_id == state.leader,
+            is_in_sync=broker_id in state.isr,
+            broker=cluster.link(f"brokers/{broker_id}"),
         )
-        for each in state.replicas
+        for broker_id in state.replicas
     ]
     if "broker" in call.path:
         return await call.reply(_on_named_broker(call, replicas, "The partition has no replica on broker"))
@@ -249,7 +249,7 @@ def _on_named_broker(call: RestCall, resources: list[BrokerV3] | list[ReplicaV3]
 
 def _broker(cluster: _Place, broker: BrokerImage) -> BrokerV3:
     place = cluster.child("broker", broker.broker_id)
-    host, port = next(((each.host, each.port) for each in broker.endpoints), (None, None))
+    host, port = next(((endpoint.host, endpoint.port) for endpoint in broker.endpoints), (None, None))
     links = place.link("configs"), place.link("partition-replicas")
     return BrokerV3(*place.head("KafkaBroker"), broker.broker_id, host, port, broker.rack, *links)
 
@@ -279,7 +279,8 @@ def _config(of_topic: _Place, topic: TopicImage, entry: Any) -> TopicConfigV3:
         is_sensitive=entry.is_sensitive,
         source=ConfigSource(entry.config_source).name,
         synonyms=[
-            SynonymV3(each.name, each.value, ConfigSource(each.source).name) for each in entry.synonyms
+            SynonymV3(synonym.name, synonym.value, ConfigSource(synonym.source).name)
+            for synonym in entry.synonyms
         ],
     )
 

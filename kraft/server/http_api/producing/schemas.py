@@ -95,7 +95,7 @@ class SchemaWriters:
         self, call: RestCall, side: str, schema: ChosenSchema, data: Sequence[msgspec.Raw]
     ) -> list[bytes | None]:
         """Encode each document behind the schema's id. JSON's null stays a null key or value."""
-        documents = [None if each == NULL else bytes(each) for each in data]
+        documents = [None if raw == NULL else bytes(raw) for raw in data]
         try:
             written = await self.parser.write(schema.source, documents, call.max_bytes)
         except RegistryError as error:
@@ -105,9 +105,9 @@ class SchemaWriters:
             raise RestError(
                 RestCode.MISFIT, f"The {which} does not fit schema {schema.schema_id}: {written.misfit}"
             )
-        call.hold(sum(len(each or b"") for each in written.values))
+        call.hold(sum(len(value or b"") for value in written.values))
         prefix = b"\0" + schema.schema_id.to_bytes(4)
-        return [None if each is None else prefix + each for each in written.values]
+        return [None if value is None else prefix + value for value in written.values]
 
     async def close(self) -> None:
         """End the child processes."""

@@ -20,7 +20,7 @@ from kraft.server.stepping.pace import in_turns
 
 RESPONSE_TYPE: Final = "application/vnd.kafka.v2+json"
 KINDS: Final = {
-    f"application/vnd.kafka.{each.lower()}.v2+json": each for each in ("JSON", "BINARY", *SCHEMA_TYPES)
+    f"application/vnd.kafka.{kind.lower()}.v2+json": kind for kind in ("JSON", "BINARY", *SCHEMA_TYPES)
 }
 MAX_RECORDS: Final = 10_000
 _WRONG_TYPE: Final = re.compile(r"Expected `[^`]+`, got `(?!null)")
@@ -71,26 +71,28 @@ async def produce_v2(writers: SchemaWriters, call: RestCall) -> web.StreamRespon
     clock = call.context.clock
     topic = await call.client.topic(call.path["topic"], may_create=True)
     usual = int(call.path["partition"]) if "partition" in call.path else None
-    partitions = [usual if each.partition is None else each.partition for each in body.records]
+    partitions = [usual if record.partition is None else record.partition for record in body.records]
     for partition in filter(None, {usual, *partitions}):
         check_partition(topic, partition)
     key_schema = SchemaChoice(kind, schema=body.key_schema, schema_id=body.key_schema_id)
     value_schema = SchemaChoice(kind, schema=body.value_schema, schema_id=body.value_schema_id)
-    key_id, keys = await _column(writers, call, "key", key_schema, [each.key for each in body.records])
+    key_id, keys = await _column(writers, call, "key", key_schema, [record.key for record in body.records])
     value_id, values = await _column(
-        writers, call, "value", value_schema, [each.value for each in body.records]
+        writers, call, "value", value_schema, [record.value for record in body.records]
     )
     now_ms = clock.wall_ms()
     partitions = [
-        await fixed_partition(topic, *each)
-        async for each in in_turns(zip(partitions, keys, strict=True), clock, WorkClass.RESPONSES)
+        await fixed_partition(topic, *partition_and_key)
+        async for partition_and_key in in_turns(
+            zip(partitions, keys, strict=True), clock, WorkClass.RESPONSES
+        )
     ]
     sent = {
         n: await send(call, topic, OutgoingRecord(partitions[n], keys[n], values[n], now_ms))
         async for n in in_turns(_sending_order(partitions), clock, WorkClass.RESPONSES)
     }
     offsets = [await _result(*sent[n]) async for n in in_turns(range(len(sent)), clock, WorkClass.RESPONSES)]
-    status = 403 if any(each.error_code == RestCode.DENIED for each in offsets) else 200
+    status = 403 if any(offset.error_code == RestCode.DENIED for offset in offsets) else 200
     return await call.reply(ProducedV2(offsets, key_id, value_id), status, RESPONSE_TYPE)
 
 
@@ -99,7 +101,7 @@ def _sending_order(partitions: list[int | None]) -> Sequence[int]:
 
     A record without a partition may go to any partition, so no other record may overtake it.
     """
-    fixed = [each for each in partitions if each is not None]
+    fixed = [partition for partition in partitions if partition is not None]
     indexes = range(len(partitions))
     return sorted(indexes, key=fixed.__getitem__) if len(fixed) == len(partitions) else indexes
 
@@ -122,13 +124,13 @@ async def _column(
         if choice.schema is not None or choice.schema_id is not None:
             schema = await writers.find(call, side, choice)
             return schema.schema_id, await writers.write(call, side, schema, data)
-        if any(each != NULL for each in data):
+        if any(raw != NULL for raw in data):
             code = RestCode.NO_KEY_SCHEMA if side == "key" else RestCode.NO_VALUE_SCHEMA
             raise RestError(code, f"The records have {side}s. Add {side}_schema or {side}_schema_id.")
     column: list[bytes | None] = []
-    async for each in in_turns(data, call.context.clock, WorkClass.RESPONSES):
+    async for raw in in_turns(data, call.context.clock, WorkClass.RESPONSES):
         try:
-            column.append(plain_bytes(choice.type or "", each, is_key=side == "key"))
+            column.append(plain_bytes(choice.type or "", raw, is_key=side == "key"))
         except ValueError as error:
             raise RestError(400, f"The {side} of record {len(column)} is invalid: {error}") from None
     return None, column

@@ -162,7 +162,7 @@ class _Stream:
             raise RestError(400, "The timestamp must be in the years 1970 to 9999.")
         key, of_key = await self._encoded("key", record.key)
         value, of_value = await self._encoded("value", record.value)
-        headers = [(each.name, each.value) for each in record.headers or ()]
+        headers = [(header.name, header.value) for header in record.headers or ()]
         outgoing = OutgoingRecord(record.partition_id, key, value, time_ms, headers)
         partition, delivery = await send(self._call, topic, outgoing)
         time = _EPOCH + time_ms * _MILLISECOND
@@ -194,10 +194,12 @@ class _Stream:
         sent = self._round
         self._round = []
         self._schemas = {}
-        results = [each if isinstance(each, RestFailure) else await _result(*each) for each in sent]
+        results = [
+            outcome if isinstance(outcome, RestFailure) else await _result(*outcome) for outcome in sent
+        ]
         self._call.held.close()  # the bytes that schemas have made
         if results:
-            lines = b"".join(msgspec.json.encode(each) + b"\r\n" for each in results)
+            lines = b"".join(msgspec.json.encode(result) + b"\r\n" for result in results)
             await self._call.write(self._response, lines)
 
 

@@ -109,10 +109,10 @@ class QueueMember:
 
     def subscribe(self, topics: Sequence[CachedTopic]) -> None:
         """Take from all partitions of these topics, by their priorities."""
-        wanted = [(each.name, each.topic_id, len(each.partitions)) for each in topics]
+        wanted = [(topic.name, topic.topic_id, len(topic.partitions)) for topic in topics]
         if wanted != self._subscribed:
             self._subscribed = wanted
-            ranks = {each.name: rank_of(each.name) for each in topics}
+            ranks = {topic.name: rank_of(topic.name) for topic in topics}
             self._member.subscribe(ranks, ranks)
 
     async def take(self, most: int, seconds: float) -> dict[TaskReceipt, Delivery]:
@@ -133,7 +133,7 @@ class QueueMember:
             waiting.cancel()
             self._waiting.pop(waiter, None)
             self._ask()
-        taken = {self._receipt(each): each for each in (waiter.result() if waiter.done() else ())}
+        taken = {self._receipt(delivery): delivery for delivery in (waiter.result() if waiter.done() else ())}
         for receipt, delivery in taken.items():
             if receipt in self._held:  # the lost lock of an earlier delivery
                 self._settle(receipt, Outcome.RELEASE)
@@ -157,14 +157,19 @@ class QueueMember:
         self._give_back(deliveries)
 
     def _give_back(self, deliveries: list[Delivery]) -> None:
-        for each in deliveries:
-            self._member.settle(each, Outcome.GIVE_BACK)
+        for delivery in deliveries:
+            self._member.settle(delivery, Outcome.GIVE_BACK)
         self._ask()
 
-    def _receipt(self, each: Delivery) -> TaskReceipt:
-        names = self._context.node_id, self.member_id, self._queue, each.partition.topic
+    def _receipt(self, delivery: Delivery) -> TaskReceipt:
+        names = self._context.node_id, self.member_id, self._queue, delivery.partition.topic
         return TaskReceipt(
-            *names, *each.partition_id, each.offset, each.count, each.batch_epoch, each.lock_epoch
+            *names,
+            *delivery.partition_id,
+            delivery.offset,
+            delivery.count,
+            delivery.batch_epoch,
+            delivery.lock_epoch,
         )
 
     def _hold(self, receipt: TaskReceipt, delivery: Delivery) -> None:
@@ -177,8 +182,8 @@ class QueueMember:
 
     def undo(self, receipts: Sequence[TaskReceipt]) -> None:
         """Give back tasks that the caller has not got."""
-        for each in filter(self._held.__contains__, receipts):
-            self._settle(each, Outcome.GIVE_BACK)
+        for receipt in filter(self._held.__contains__, receipts):
+            self._settle(receipt, Outcome.GIVE_BACK)
 
     def _settle(self, receipt: TaskReceipt, outcome: Outcome, error: str = "") -> Delivery:
         delivery, expiry = self._held.pop(receipt)
@@ -200,7 +205,8 @@ class QueueMember:
             self._finished.popitem(last=False)
         await asyncio.wait_for(self._member.flush(), PATIENCE)
         return [
-            DONE if each and each.is_confirmed and each.outcome is outcome else LOST for each in deliveries
+            DONE if delivery and delivery.is_confirmed and delivery.outcome is outcome else LOST
+            for delivery in deliveries
         ]
 
     def _renew(self, receipt: TaskReceipt) -> TaskResult:

@@ -116,15 +116,15 @@ class HttpQueues:
         wanted = await call.body(TakeTasks)
         topic = wanted.topic or call.path["queue"]
         _require_read(call, {topic})
-        topics = [await call.client.topic(each) for each in (topic, *_priority_topics(call, topic))]
+        topics = [await call.client.topic(name) for name in (topic, *_priority_topics(call, topic))]
         member = self._member((call.client.caller, call.path["queue"], topic))
         member.subscribe(topics)
         taken = await member.take(wanted.max_tasks, wanted.timeout_ms / 1000)
         try:
             call.check_login()
             size = sum(
-                len(each.key or b"") + len(each.value or b"") + 16 * len(each.headers)
-                for each in taken.values()
+                len(delivery.key or b"") + len(delivery.value or b"") + 16 * len(delivery.headers)
+                for delivery in taken.values()
             )
             call.hold(size)
             tasks = await aside(partial(_handed_over, taken, wanted.format), is_small=size <= SMALL_BYTES)
@@ -157,28 +157,28 @@ class HttpQueues:
         body = await call.body(FinishTasks)
         receipts = list(map(parse_receipt, body.receipts))
         task_error = bounded_error(body.error or "")
-        _require_read(call, {each.topic for each in receipts})
+        _require_read(call, {receipt.topic for receipt in receipts})
         by_member: dict[tuple[int, str], list[TaskReceipt]] = {}
-        for each in dict.fromkeys(receipts):
-            if each.queue != call.path["queue"]:
-                raise RestError(422, f"A receipt belongs to the queue {each.queue}.")
-            by_member.setdefault((each.holder, each.member_id), []).append(each)
+        for receipt in dict.fromkeys(receipts):
+            if receipt.queue != call.path["queue"]:
+                raise RestError(422, f"A receipt belongs to the queue {receipt.queue}.")
+            by_member.setdefault((receipt.holder, receipt.member_id), []).append(receipt)
         results: dict[TaskReceipt, TaskResult] = {}
         deadline = asyncio.get_running_loop().time() + PATIENCE
         for alike in by_member.values():
             try:
                 async with asyncio.timeout_at(deadline):
                     of_holder = await self._ask_holder(call.principal, verb, alike, task_error)
-                    for index, each in enumerate(alike):
-                        results[each] = (
+                    for index, receipt in enumerate(alike):
+                        results[receipt] = (
                             of_holder[index]
                             if of_holder
-                            else await finish_orphan(call.client, verb, each, task_error)
+                            else await finish_orphan(call.client, verb, receipt, task_error)
                         )
             except FAILURES as error:
                 results = dict.fromkeys(alike, failed(error)) | results
-        ordered = [results[each] for each in receipts]
-        code = next((each.error_code for each in ordered if each.error_code), 200)
+        ordered = [results[receipt] for receipt in receipts]
+        code = next((result.error_code for result in ordered if result.error_code), 200)
         return await call.reply(FinishedTasks(ordered), status_of(code))
 
     async def _ask_holder(
@@ -188,7 +188,7 @@ class HttpQueues:
         if receipts[0].holder == self._broker.context.node_id:
             return await self._finish_held(principal, verb, receipts, task_error)
         if (peer := self._broker.broker_links.peer(receipts[0].holder)) is not None:
-            passed = [(*msgspec.structs.astuple(each), task_error) for each in receipts]
+            passed = [(*msgspec.structs.astuple(receipt), task_error) for receipt in receipts]
             with suppress(PeerUnavailable, PeerTimeout, KafkaError):
                 reply = await peer.call(
                     FINISH_CALL, msgspec.to_builtins((principal, verb, passed)), timeout=PATIENCE
@@ -199,7 +199,7 @@ class HttpQueues:
     async def finish_for_peer(self, value: Any) -> Any:
         """Serve FINISH_CALL."""
         principal, verb, passed = msgspec.convert(value, tuple[str, TaskVerb, list[_PassedReceipt]])
-        receipts = [TaskReceipt(*msgspec.structs.astuple(each)[:-1]) for each in passed]
+        receipts = [TaskReceipt(*msgspec.structs.astuple(passed_receipt)[:-1]) for passed_receipt in passed]
         return msgspec.to_builtins(await self._finish_held(principal, verb, receipts, passed[0].error))
 
     async def _finish_held(
@@ -222,7 +222,7 @@ class HttpQueues:
 
 def _priority_topics(call: RestCall, topic: str) -> list[str]:
     """The topic's priority topics that exist, and that the caller may read."""
-    names = (priority_topic(topic, each) for each in PRIORITIES if each)
+    names = (priority_topic(topic, priority) for priority in PRIORITIES if priority)
     return [
         name
         for name in names
@@ -243,20 +243,20 @@ def _require_read(call: RestCall, topics: set[str]) -> None:
 def _handed_over(taken: dict[TaskReceipt, Delivery], wanted: ShownFormat) -> list[TakenTask]:
     """The tasks. The deliveries lose their content, which their locks do not need."""
     tasks = []
-    for receipt, each in taken.items():
-        content = shown_content(each.key, each.value, each.headers, wanted)
+    for receipt, delivery in taken.items():
+        content = shown_content(delivery.key, delivery.value, delivery.headers, wanted)
         tasks.append(
             TakenTask(
                 receipt.topic,
                 receipt.partition,
-                each.offset,
-                each.timestamp,
+                delivery.offset,
+                delivery.timestamp,
                 *content,
-                each.count,
+                delivery.count,
                 receipt.text(),
             )
         )
-        each.key = None
-        each.value = None
-        each.headers = ()
+        delivery.key = None
+        delivery.value = None
+        delivery.headers = ()
     return tasks

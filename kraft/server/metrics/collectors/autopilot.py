@@ -20,5 +20,5 @@ async def collect_autopilot(member: QuorumMember, out: Exposition) -> None:
     out.add(AutopilotMetrics.MOVES, len(image.autopilot.moves))
     out.add(AutopilotMetrics.RATE, image.autopilot.rate)
     out.add(AutopilotMetrics.DRAINS, len(image.autopilot.drains))
-    for reason in ("vote", *(each.value for each in MoveReason)):
+    for reason in ("vote", *(reason.value for reason in MoveReason)):
         out.add(AutopilotMetrics.ACTIONS, member.autopilot.begun[reason], reason)

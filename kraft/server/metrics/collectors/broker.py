@@ -91,7 +91,7 @@ class BrokerCollector:
         if self._strays.done():
             for path, strays in self._strays.result().items():
                 out.add(BrokerMetrics.STRAY_LOGS, len(strays), path)
-                out.add(BrokerMetrics.STRAY_BYTES, sum(each.size for each in strays), path)
+                out.add(BrokerMetrics.STRAY_BYTES, sum(stray.size for stray in strays), path)
 
     async def _directory_states(self, out: Exposition) -> None:
         states = self._context.log_directories.states
@@ -103,7 +103,7 @@ class BrokerCollector:
             out.add(BrokerMetrics.LOG_DIR_OFFLINE, path in states.offline, path)
             out.add(BrokerMetrics.LOG_DIR_CORDONED, path in states.cordoned, path)
         async for chunk in out.chunks(self._context.replicas.topics.partitions() if states.offline else ()):
-            offline += sum(self._context.node_id in each.partition.offline for each in chunk)
+            offline += sum(self._context.node_id in entry.partition.offline for entry in chunk)
         out.add(BrokerMetrics.OFFLINE_REPLICAS, offline)
 
     async def _disks(self, out: Exposition) -> None:

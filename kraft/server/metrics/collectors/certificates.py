@@ -8,7 +8,11 @@ from kraft.server.security.tls.node_tls import NodeTls
 
 async def collect_certificates(tls: NodeTls, out: Exposition) -> None:
     """Add a sample for each subject in each store of each listener."""
-    for each in by_expiry(tls.certificates()):
+    for certificate in by_expiry(tls.certificates()):
         out.add(
-            CertificateMetrics.EXPIRY, each.not_after.timestamp(), each.listener, each.store, each.subject
+            CertificateMetrics.EXPIRY,
+            certificate.not_after.timestamp(),
+            certificate.listener,
+            certificate.store,
+            certificate.subject,
         )

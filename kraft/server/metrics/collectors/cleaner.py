@@ -16,6 +16,6 @@ async def collect_cleaner(broker: BrokerServer, out: Exposition) -> None:
     out.add(CleanerMetrics.SINCE_RUN, round(1000 * (context.clock.monotonic() - cleaner.last_search)))
     out.add(CleanerMetrics.CLEAN_TIME, int(cleaner.last_seconds))
     out.add(CleanerMetrics.DEAD_THREADS, 0)
-    by_directory = Counter(os.path.dirname(each.log.directory) for each in cleaner.uncleanable())
+    by_directory = Counter(os.path.dirname(replica.log.directory) for replica in cleaner.uncleanable())
     for path in context.log_directories.states.paths:
         out.add(CleanerMetrics.UNCLEANABLE, by_directory[path], path)

@@ -26,7 +26,7 @@ class ConnectionCollector:
 
     async def __call__(self, out: Exposition) -> None:
         own = self._context.metadata.image.brokers.get(self._context.node_id)
-        advertised = [each.listener for each in (own.endpoints if own else ())]
+        advertised = [endpoint.listener for endpoint in (own.endpoints if own else ())]
         by_listener = Counter(dict.fromkeys(advertised, 0))
         by_library: Counter[tuple[str, str, str]] = Counter()
         async for chunk in out.chunks(tuple(self._listeners.connections)):

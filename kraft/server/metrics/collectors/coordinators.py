@@ -45,7 +45,7 @@ async def collect_group_counts(broker: BrokerServer, out: Exposition) -> None:
     for index in runtime.indices():
         if (shard := runtime.shard(index)) is not None:
             async for chunk in out.chunks(tuple(shard.classic.groups.values())):
-                states.update(type(each.state) for each in chunk)
+                states.update(type(group.state) for group in chunk)
     out.add(Metrics.GROUPS, states.total())
     for state, metric in _OF_STATES.items():
         out.add(metric, states[state])

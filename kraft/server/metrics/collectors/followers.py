@@ -37,12 +37,14 @@ class FollowerCollector:
     async def __call__(self, out: Exposition) -> None:
         fetchers = self._broker.replicas.fetchers
         now = self._broker.context.clock.monotonic()
-        busy = {leader: each.fetches_in_session for leader, each in fetchers.items() if each.partitions}
+        busy = {
+            leader: fetcher.fetches_in_session for leader, fetcher in fetchers.items() if fetcher.partitions
+        }
         self._rates = {leader: self._rates.get(leader) or _FetchRate() for leader in busy}
         rates = [self._rates[leader].read(count, now) for leader, count in busy.items()]
-        known = [each for each in rates if each is not None]
+        known = [rate for rate in rates if rate is not None]
         out.add(BrokerMetrics.FOLLOWER_FETCH_RATE, min(known, default=None) if rates else 0, _CLIENT_ID)
-        out.add(BrokerMetrics.REPLICATION_IN, sum(each.received_bytes for each in fetchers.values()))
+        out.add(BrokerMetrics.REPLICATION_IN, sum(fetcher.received_bytes for fetcher in fetchers.values()))
         out.add(BrokerMetrics.FOLLOWER_LAG, await self._largest_lag(out), _CLIENT_ID)
 
     async def _largest_lag(self, out: Exposition) -> int | None:
@@ -57,7 +59,7 @@ class FollowerCollector:
                         behind[role.leader_id].append(replica.key)
         ranges = await self._broker.high_watermarks.ask_each(behind)
         largest = 0
-        async for keys in out.chunks(key for each in behind.values() for key in each):
+        async for keys in out.chunks(key for partition_keys in behind.values() for key in partition_keys):
             for key in keys:
                 if (at_leader := ranges.get(key)) is None:
                     return None

@@ -52,11 +52,11 @@ async def collect_groups(broker: BrokerServer, out: Exposition) -> None:
         for group_id in shard.classic.groups.keys() | shard.consumer.groups.keys():
             committed += await _read_group(shard, group_id, broker.metadata.image.topics, out)
     ends = await _high_watermarks(broker, committed, out)
-    incomplete = [each for each in committed if each.uncommitted]
+    incomplete = [topic_offsets for topic_offsets in committed if topic_offsets.uncommitted]
     while committed:
         await _add_lag(committed.pop(), ends, out)
-    for each in incomplete:  # last, so that a scrape at its limit keeps the real lags
-        await _add_uncommitted(each, out)
+    for topic_offsets in incomplete:  # last, so that a scrape at its limit keeps the real lags
+        await _add_uncommitted(topic_offsets, out)
 
 
 async def collect_share_groups(broker: BrokerServer, out: Exposition) -> None:
@@ -89,7 +89,7 @@ async def _read_group(
     """Add a group's members, and return its offsets in topics that exist."""
     if len(group_id) > LONGEST_GROUP_ID:
         by_topic = shard.offsets.by_topic(group_id).values()
-        out.dropped += 1 + sum(2 + len(_OF_PARTITION) * len(each) for each in by_topic)
+        out.dropped += 1 + sum(2 + len(_OF_PARTITION) * len(partitions) for partitions in by_topic)
         return []
     group = shard.consumer.groups.get(group_id) or shard.classic.groups.get(group_id)
     labels = label("consumergroup", group_id)
@@ -101,9 +101,9 @@ async def _read_group(
         ids = (topic.topic_id.bytes, NO_TOPIC_ID)
         count = len(topic.partitions)
         offsets = {
-            index: each.offset
-            for index, each in partitions.items()
-            if each.topic_id in ids and each.offset >= 0 and 0 <= index < count
+            index: stored.offset
+            for index, stored in partitions.items()
+            if stored.topic_id in ids and stored.offset >= 0 and 0 <= index < count
         }
         if offsets:
             found.append(_TopicOffsets(f'{labels},topic="{name}"', topic, offsets))
@@ -115,11 +115,11 @@ async def _high_watermarks(
     broker: BrokerServer, committed: list[_TopicOffsets], out: Exposition
 ) -> dict[TopicIdPartition, OffsetRange | None]:
     by_leader: dict[int, set[TopicIdPartition]] = defaultdict(set)
-    for each in committed:
-        topic_id = each.topic.topic_id.bytes
-        async for chunk in out.chunks(each.offsets):
+    for topic_offsets in committed:
+        topic_id = topic_offsets.topic.topic_id.bytes
+        async for chunk in out.chunks(topic_offsets.offsets):
             for index in chunk:
-                by_leader[each.topic.partitions[index].leader].add((topic_id, index))
+                by_leader[topic_offsets.topic.partitions[index].leader].add((topic_id, index))
     return await broker.high_watermarks.ask_each(by_leader)
 
 

@@ -17,7 +17,8 @@ async def collect_iceberg(broker: BrokerServer, out: Exposition) -> None:
             led = (index for index, partition in enumerate(topic.partitions) if partition.leader == own_id)
             replicas = [it for index in led if (it := broker.replicas.by_key((topic.topic_id.bytes, index)))]
             lags = (
-                it.high_watermark - max(it.log.start_offset, table.next_offset(it.key[1])) for it in replicas
+                replica.high_watermark - max(replica.log.start_offset, table.next_offset(replica.key[1]))
+                for replica in replicas
             )
             if replicas:
                 out.add(IcebergMetrics.LAG, sum(max(0, lag) for lag in lags), topic.name)

@@ -17,7 +17,7 @@ async def collect_purgatories(broker: BrokerServer, out: Exposition) -> None:
             produce_entries += len(replica.purgatory)
             watchers.update(replica.watchers)
     async for sessions in out.chunks(broker.fetch_sessions.sessions()):
-        watchers.update(each.quiet.waiting for each in sessions if each.quiet is not None)
+        watchers.update(session.quiet.waiting for session in sessions if session.quiet is not None)
     fetches = 0
     fetch_entries = 0
     async for chunk in out.chunks(watchers):

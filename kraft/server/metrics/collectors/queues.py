@@ -21,9 +21,9 @@ async def collect_queues(broker: BrokerServer, workers: Mapping[str, int], out: 
             continue
         named = label("queue", group.group_id)
         await out.add_rows([QueueMetrics.WORKERS], [(named, [workers[group.group_id]])])
-        for each in group.partitions:
-            labels = f'{named},topic="{each.topic}",partition="{each.partition}"'
-            known = {metric: value for metric, value in _values(each).items() if value is not None}
+        for partition in group.partitions:
+            labels = f'{named},topic="{partition.topic}",partition="{partition.partition}"'
+            known = {metric: value for metric, value in _values(partition).items() if value is not None}
             await out.add_rows(list(known), [(labels, list(known.values()))])
         if not group.error_code:
             await _add_topics(broker, named, group.partitions, out)
@@ -35,15 +35,18 @@ async def _add_topics(
 ) -> None:
     """Add the sums of each topic with its priority topics. A sum that lacks a partition has no series."""
     by_topic: dict[str, list[PartitionTasks]] = defaultdict(list)
-    for each in partitions:
-        by_topic[split_priority(each.topic)[0]].append(each)
+    for partition in partitions:
+        by_topic[split_priority(partition.topic)[0]].append(partition)
     for topic, parts in by_topic.items():
-        opened = {each.topic for each in parts}
-        names = (name for each in PRIORITIES if (name := priority_topic(topic, each)) not in opened)
+        opened = {partition.topic for partition in parts}
+        names = (name for priority in PRIORITIES if (name := priority_topic(topic, priority)) not in opened)
         unopened = [found for name in names if (found := broker.metadata.image.topics.get(name))]
-        depths = [*(each.depth for each in parts), *(await _count_records(broker, unopened)).values()]
+        depths = [
+            *(partition.depth for partition in parts),
+            *(await _count_records(broker, unopened)).values(),
+        ]
         if None not in depths:
-            running = sum(each.counts.in_flight or 0 for each in parts)
+            running = sum(partition.counts.in_flight or 0 for partition in parts)
             values = [sum(filter(None, depths)) - running, running]
             await out.add_rows(
                 [QueueMetrics.WAITING, QueueMetrics.RUNNING], [(f'{named},topic="{topic}"', values)]

@@ -66,9 +66,12 @@ async def collect_offsets(replicas: Replicas, out: Exposition) -> None:
     """Add kafka_exporter's offsets of each led partition."""
     async for chunk in out.chunks(replicas):
         rows = [
-            (f'topic="{each.topic}",partition="{each.index}"', (each.high_watermark, each.log.start_offset))
-            for each in chunk
-            if isinstance(each.role, LeaderRole) and replicas.by_key(each.key) is each
+            (
+                f'topic="{replica.topic}",partition="{replica.index}"',
+                (replica.high_watermark, replica.log.start_offset),
+            )
+            for replica in chunk
+            if isinstance(replica.role, LeaderRole) and replicas.by_key(replica.key) is replica
         ]
         await out.add_rows((ClusterMetrics.HIGH_WATERMARK, ClusterMetrics.OLDEST), rows)
 

@@ -139,7 +139,10 @@ class RequestCollector:
         for api, times in self._times.items():
             if quantiles := times.quantiles():
                 for name in _names(api):
-                    rows = [(f'request="{name}",quantile="{each}"', it) for each, it in quantiles.items()]
+                    rows = [
+                        (f'request="{name}",quantile="{quantile}"', stage_times)
+                        for quantile, stage_times in quantiles.items()
+                    ]
                     await out.add_rows(_STAGES, rows)
 
 

@@ -63,7 +63,9 @@ class HandOver:
         """Begin a hand-over, or join the one in progress. False if no live voter can succeed this node."""
         if self._transfer is None:
             counted = self._members.counted if self._raft.is_leader else ()
-            live = [each for each in counted if successor in (None, each) and self._peers.is_live(each, now)]
+            live = [
+                voter for voter in counted if successor in (None, voter) and self._peers.is_live(voter, now)
+            ]
             if not live:
                 return False
             self._transfer = _Transfer(self._raft.term, now, live, [])
@@ -78,7 +80,7 @@ class HandOver:
         if transfer is None:
             return
         linked = self._links.connected()
-        candidates = [each for each in transfer.candidates if each in linked and raft.counts(each)]
+        candidates = [voter for voter in transfer.candidates if voter in linked and raft.counts(voter)]
         still_leads = raft.is_leader and raft.term == transfer.term
         has_successor = raft.term > transfer.term and raft.leader_id is not None
         has_majority = 1 + len(linked.intersection(self._members.counted)) >= self._members.voters.majority
@@ -87,8 +89,8 @@ class HandOver:
             self.end()
         elif still_leads and transfer.asked not in candidates:
             # A voter that hangs may have the whole log too, so only a new reply counts.
-            awake = (each for each in candidates if raft.last_response(each) > transfer.began)
-            transfer.asked = next((each for each in awake if raft.ask_to_succeed(each)), None)
+            awake = (voter for voter in candidates if raft.last_response(voter) > transfer.began)
+            transfer.asked = next((voter for voter in awake if raft.ask_to_succeed(voter)), None)
 
     def end(self) -> None:
         """End the hand-over in progress, if any."""

@@ -127,7 +127,7 @@ class RaftPeers:
     def live(self, now: float) -> dict[int, Voter]:
         """This node, and the contacts that are linked and caught up, by node id."""
         members = self._members
-        live = {peer: each.member for peer, each in members.contacts.items() if self.is_live(peer, now)}
+        live = {peer: contact.member for peer, contact in members.contacts.items() if self.is_live(peer, now)}
         return live | {members.own.node_id: members.own}
 
     def is_live(self, peer: int, now: float) -> bool:

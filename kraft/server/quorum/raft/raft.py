@@ -380,7 +380,7 @@ class Raft(SyncObj):  # type: ignore[misc]
             self._SyncObj__raftMatchIndex.get(node) != last_index
             or self._SyncObj__raftNextIndex[node] != last_index + 1
             or self.heartbeat_due <= now
-            or any(times[each] <= silent_since for each in self._SyncObj__otherNodes)
+            or any(times[other_node] <= silent_since for other_node in self._SyncObj__otherNodes)
         ):
             return False
         times[node] = now

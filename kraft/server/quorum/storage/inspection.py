@@ -103,7 +103,7 @@ def _stored_entries(storage: Storage, path: str) -> Iterator[tuple[int, Entry]]:
         with contextlib.closing(storage.open(f"{path}/{name}")) as file:
             for index, (position, header) in enumerate(scan_valid(file, 0, file.size()), base):
                 command = b"".join(
-                    each.value or b"" for each in records(file.read_at(position, header.size), 0)
+                    record.value or b"" for record in records(file.read_at(position, header.size), 0)
                 )
                 yield index, (command, header.base_offset, header.partition_leader_epoch)
 

@@ -125,7 +125,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         if entryFrom < len(self._entries):
             index = self._entries[entryFrom][1]
             del self._entries[entryFrom:], self._digests[entryFrom:]
-            self._voter_sets = [each for each in self._voter_sets if each[0] < index]
+            self._voter_sets = [entry for entry in self._voter_sets if entry[0] < index]
             self.synced_index = min(self.synced_index, index - 1)
             if self._writing_index is not None:
                 self._writing_index = min(self._writing_index, index - 1)

@@ -41,7 +41,7 @@ def decode_state(text: str, path: str) -> tuple[Vote, QuorumIdentity | None]:
             intact &= quorum.pop("checksum") == _checksum(quorum)
             seat = msgspec.convert(quorum.get("seat"), Seat | None)
             identity = QuorumIdentity(
-                tuple(each["voterId"] for each in quorum["voters"]), quorum["metadataId"], seat
+                tuple(voter["voterId"] for voter in quorum["voters"]), quorum["metadataId"], seat
             )
     except (ValueError, KeyError, TypeError, OverflowError, msgspec.ValidationError) as error:
         raise StorageError(path, "not a quorum state") from error

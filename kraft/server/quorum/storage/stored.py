@@ -121,9 +121,9 @@ class QuorumStore:
 
     def apply(self, changes: Sequence[JournalChange]) -> None:
         """Make `changes` durable, in their order. The state goes first, so no entry lacks its identity."""
-        vote = next((each for each in reversed(changes) if isinstance(each, Vote)), self.vote)
+        vote = next((change for change in reversed(changes) if isinstance(change, Vote)), self.vote)
         identity = next(
-            (each for each in reversed(changes) if isinstance(each, QuorumIdentity)), self.identity
+            (change for change in reversed(changes) if isinstance(change, QuorumIdentity)), self.identity
         )
         if (vote, identity) != (self.vote, self.identity):
             self._write_state(vote, identity)

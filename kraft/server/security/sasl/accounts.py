@@ -91,7 +91,7 @@ class ScramAccounts:
         """
         if image.scram_credentials is not self._shaped:
             self._shaped = image.scram_credentials
-            self._shapes = {each: [] for each in ScramMechanism}
+            self._shapes = {scram_mechanism: [] for scram_mechanism in ScramMechanism}
             for stored in self._shaped.values():
                 shape = _Shape(stored.iterations, len(stored.salt), stored.salt.isalnum())
                 self._shapes[stored.mechanism].append(shape)

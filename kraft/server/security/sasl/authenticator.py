@@ -46,13 +46,13 @@ class Authenticator:
         self._accounts = ScramAccounts(secret.reveal(), config.token_key)
         self._derivations = Derivations()
         self._providers: list[ProviderKeys] = []
-        for oauth in filter(None, (each.oauth for each in self._without(()))):
+        for oauth in filter(None, (listener.oauth for listener in self._without(()))):
             from kraft.server.security.sasl import provider_keys  # loads PyJWT and cryptography
 
-            if all(each.source != oauth.keys for each in self._providers):
+            if all(provider.source != oauth.keys for provider in self._providers):
                 self._providers.append(provider_keys.ProviderKeys(oauth.keys))
         self._kerberos: dict[KerberosConfig | None, Callable[[], Mechanism]] = {}
-        for kerberos in filter(None, (each.kerberos for each in config.listeners.values())):
+        for kerberos in filter(None, (listener.kerberos for listener in config.listeners.values())):
             from kraft.server.security.kerberos import acceptor, exchange  # loads gssapi
 
             self._kerberos[kerberos] = partial(exchange.Kerberos, acceptor.Acceptor(kerberos))
@@ -85,7 +85,7 @@ class Authenticator:
 
     def _without(self, closed: Collection[str]) -> list[ListenerSasl]:
         listeners = self.config.listeners
-        return [self.config.http, *(each for name, each in listeners.items() if name not in closed)]
+        return [self.config.http, *(listener for name, listener in listeners.items() if name not in closed)]
 
     # -- HTTP -------------------------------------------------------------------------------------
 
@@ -101,7 +101,7 @@ class Authenticator:
         """
         listeners = self._without(closed)
         with_scram = {
-            name for name, each in self.config.listeners.items() if DIGESTS.keys() & each.mechanisms
+            name for name, listener in self.config.listeners.items() if DIGESTS.keys() & listener.mechanisms
         }
         if not with_scram or not with_scram.issubset(closed):
             return await self.check_password_at([*listeners, _ANY_SCRAM], user, password)
@@ -124,13 +124,13 @@ class Authenticator:
         """
         given = password.encode(errors="replace")
         refusal = LoginRefused("unknown user", user)
-        for listener in (each for each in listeners if user in each.plain_users):
+        for listener in (listener for listener in listeners if user in listener.plain_users):
             if isinstance(verdict := check_plain(listener.plain_users, user, given), LoginIdentity):
                 return verdict
             refusal = LoginRefused(verdict.reason, user)
         is_token = takes_tokens and user in self._image().delegation_tokens
         for mechanism in ScramMechanism:
-            if any(mechanism.label in each.mechanisms for each in listeners):
+            if any(mechanism.label in listener.mechanisms for listener in listeners):
                 account, fits = await self._try_scram(mechanism, user, given, is_token=is_token)
                 if isinstance(account.verdict, LoginIdentity):
                     if fits:
@@ -156,25 +156,27 @@ class Authenticator:
         self, listeners: Collection[ListenerSasl], token: str
     ) -> LoginIdentity | LoginRefused:
         """Check an OAuth token against the providers of exactly these listeners."""
-        configs = [each.oauth for each in listeners if each.oauth is not None]
+        configs = [listener.oauth for listener in listeners if listener.oauth is not None]
         if not configs:
             return LoginRefused("OAuth is not configured, or only where a client certificate is needed")
         if isinstance(verdict := self._best_verdict(token, configs), LoginIdentity):
             return verdict
-        await asyncio.gather(*(self._provider(each).prepare(token) for each in configs))
+        await asyncio.gather(*(self._provider(config).prepare(token) for config in configs))
         return self._best_verdict(token, configs)
 
     def _best_verdict(self, token: str, configs: list[OAuthConfig]) -> LoginIdentity | LoginRefused:
         verdicts = [self._verify(oauth, token) for oauth in configs]
-        logins = [each for each in verdicts if isinstance(each, LoginIdentity)]
-        undecided = [each for each in verdicts if isinstance(each, LoginRefused) and each.is_temporary]
+        logins = [verdict for verdict in verdicts if isinstance(verdict, LoginIdentity)]
+        undecided = [
+            verdict for verdict in verdicts if isinstance(verdict, LoginRefused) and verdict.is_temporary
+        ]
         return (logins or undecided or verdicts)[0]
 
     def _verify(self, oauth: OAuthConfig, token: str) -> LoginIdentity | LoginRefused:
         return self._provider(oauth).verify(token, oauth, self._clock.wall_ms())
 
     def _provider(self, oauth: OAuthConfig) -> ProviderKeys:
-        return next(each for each in self._providers if each.source == oauth.keys)
+        return next(provider for provider in self._providers if provider.source == oauth.keys)
 
     # -- SASL -------------------------------------------------------------------------------------
 

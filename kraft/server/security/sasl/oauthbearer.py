@@ -31,7 +31,7 @@ def parse_initial(message: bytes) -> tuple[str, str]:
     pairs = _PAIRS.fullmatch(message, len(header))
     if pairs is None:
         raise ValueError("malformed first message")
-    auth = dict(each.split(b"=", 1) for each in pairs[1].split(b"\1")[:-1]).get(b"auth", b"")
+    auth = dict(pair.split(b"=", 1) for pair in pairs[1].split(b"\1")[:-1]).get(b"auth", b"")
     bearer = _BEARER.fullmatch(auth)
     if bearer is None:
         raise ValueError("the first message has no bearer token")

@@ -96,8 +96,8 @@ class ProviderKeys:
         except _FAILURES as error:
             self._fail(_reason(error))
             return
-        is_new = self._failure is not None or [each.key_id for each in keys] != [
-            each.key_id for each in self._keys
+        is_new = self._failure is not None or [key.key_id for key in keys] != [
+            key.key_id for key in self._keys
         ]
         self._keys = keys
         if not keys:

@@ -58,7 +58,7 @@ def parse_first(message: bytes) -> ClientFirst:
     found = _FIRST.fullmatch(message, len(header))
     if found is None:
         raise ValueError("malformed first message")
-    extensions = dict(each.split(b"=", 1) for each in found[3].split(b",")[1:])
+    extensions = dict(extension.split(b"=", 1) for extension in found[3].split(b",")[1:])
     has_token = extensions.get(b"tokenauth", b"").lower() == b"true"
     return ClientFirst(header, found[0], acts_as, _name(found[1]), found[2], has_token)
 

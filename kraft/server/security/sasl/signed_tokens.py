@@ -32,7 +32,7 @@ _ALGORITHMS: Final = {
     "Ed448": ("EdDSA",),
 }
 """The algorithms of each key type or curve."""
-_ACCEPTED: Final = frozenset(each for algorithms in _ALGORITHMS.values() for each in algorithms)
+_ACCEPTED: Final = frozenset(algorithm for algorithms in _ALGORITHMS.values() for algorithm in algorithms)
 _PUBLIC_FIELDS: Final = ("kty", "crv", "n", "e", "x", "y")
 _THUMBPRINTS: Final = {"x5t": "sha1", "x5t#S256": "sha256"}
 """The digest of each kind of thumbprint."""
@@ -69,13 +69,17 @@ def parse_key_set(data: bytes) -> list[PublicKey]:
         raise ValueError('not a JWK set, which is JSON like {"keys": […]}') from None
     if len(listed) > MAX_KEYS:
         raise ValueError(f"more than {MAX_KEYS} keys")
-    return [key for each in listed if (key := _public_key(each))]
+    return [key for described in listed if (key := _public_key(described))]
 
 
 def _public_key(described: dict[str, Any]) -> PublicKey | None:
     kind = described.get("crv", described.get("kty"))
     key_id = described.get("kid")
-    algorithms = tuple(each for each in _ALGORITHMS.get(str(kind), ()) if described.get("alg", each) == each)
+    algorithms = tuple(
+        algorithm
+        for algorithm in _ALGORITHMS.get(str(kind), ())
+        if described.get("alg", algorithm) == algorithm
+    )
     if not algorithms or described.get("use", "sig") != "sig" or not isinstance(key_id, str | None):
         return None
     try:
@@ -137,11 +141,11 @@ def _header(token: str) -> _Header:
 def _named(header: _Header, keys: Sequence[PublicKey]) -> list[PublicKey]:
     """The keys that the header names. If no key has its thumbprint, those without one of that kind."""
     if header.kid is not None:
-        return [each for each in keys if each.key_id == header.kid]
+        return [key for key in keys if key.key_id == header.kid]
     values = zip(_THUMBPRINTS, (header.x5t, header.x5t_s256), strict=True)
     given = {kind: value.rstrip("=") for kind, value in values if value}
-    return [each for each in keys if not each.thumbprints.isdisjoint(given.items())] or [
-        each for each in keys if all(kind not in given for kind, _ in each.thumbprints)
+    return [key for key in keys if not key.thumbprints.isdisjoint(given.items())] or [
+        key for key in keys if all(kind not in given for kind, _ in key.thumbprints)
     ]
 
 
@@ -152,12 +156,12 @@ def _signed_claims(token: str, keys: Sequence[PublicKey]) -> dict[str, Any]:
         raise ValueError(
             f"the provider has no key {header.kid or header.x5t or header.x5t_s256 or '':.80}".rstrip()
         )
-    fitting = [each for each in named if header.alg in each.algorithms]
+    fitting = [key for key in named if header.alg in key.algorithms]
     if not fitting:
         raise ValueError(f"the token's algorithm {header.alg} is not that of its key")
-    for each in fitting[:MAX_ATTEMPTS]:
+    for key in fitting[:MAX_ATTEMPTS]:
         try:
-            payload = jwt.api_jws.decode(token, jwt.Key.load(each.key, header.alg), algorithms=[header.alg])
+            payload = jwt.api_jws.decode(token, jwt.Key.load(key.key, header.alg), algorithms=[header.alg])
             return msgspec.json.decode(payload, type=dict[str, Any])
         except jwt.InvalidSignatureError:
             continue
@@ -184,7 +188,7 @@ def _check_parties(claims: dict[str, Any], config: OAuthConfig) -> None:
     audience = claims.get("aud")
     if not audience:
         raise ValueError("the token has no audience")
-    if not any(each in config.audiences for each in (audience if isinstance(audience, list) else [audience])):
+    if not any(name in config.audiences for name in (audience if isinstance(audience, list) else [audience])):
         raise ValueError(f"the token's audience is {audience!r:.100}, not {' or '.join(config.audiences)}")
 
 

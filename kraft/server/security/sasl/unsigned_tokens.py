@@ -30,8 +30,10 @@ def verify_unsigned(token: str, config: UnsignedTokens, now_ms: int) -> LoginIde
     except ValueError as error:
         return LoginRefused(str(error), user)
     scope = claims.get(config.scope_claim)
-    granted = [str(each).strip() for each in (scope if isinstance(scope, list) else [scope or ""])]
-    if missing := [each for each in config.required_scope if each not in granted]:
+    granted = [
+        str(scope_name).strip() for scope_name in (scope if isinstance(scope, list) else [scope or ""])
+    ]
+    if missing := [scope_name for scope_name in config.required_scope if scope_name not in granted]:
         return LoginRefused(f"the token lacks the scope {missing[0]}", user)
     return LoginIdentity(f"User:{user}", expires_ms)
 
@@ -41,8 +43,8 @@ def _claims_of(token: str) -> dict[str, Any]:
         raise ValueError("the token is not an unsigned JWT")
     try:
         header, claims = (
-            msgspec.json.decode(urlsafe_b64decode(each + "=="), type=dict[str, Any])
-            for each in parts.groups()
+            msgspec.json.decode(urlsafe_b64decode(part + "=="), type=dict[str, Any])
+            for part in parts.groups()
         )
     except msgspec.MsgspecError, RecursionError, ValueError:
         raise ValueError("the token is malformed") from None

@@ -23,7 +23,7 @@ def problem_with_chain(loaded: ListenerTls) -> str | None:
     The certificates of clients usually come from the same authority and script, and fail in the same way.
     """
     own, *others = loaded.certificates
-    if not (authorities := [each.der for each in others if each.der != own.der]):
+    if not (authorities := [certificate.der for certificate in others if certificate.der != own.der]):
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -33,7 +33,7 @@ def problem_with_chain(loaded: ListenerTls) -> str | None:
     except ssl.SSLCertVerificationError as error:
         reason = error.verify_message
         if error.verify_code == _SEEMS_SELF_SIGNED:
-            if not any(_has_issued(each, own.der) for each in authorities):
+            if not any(_has_issued(authority, own.der) for authority in authorities):
                 return None
             reason = f"it has the subject of its authority, {own.subject}, and passes for self-signed"
         if remedy := _REMEDIES.get(error.verify_code):

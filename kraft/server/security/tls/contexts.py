@@ -110,7 +110,7 @@ def _identity(settings: TlsSettings, files: Mapping[str, bytes]) -> str:
 
 
 def _load_identity(contexts: tuple[ssl.SSLContext, ...], pem: str, password: str) -> None:
-    labels = "".join(each.partition("\n")[0] for each in pem_blocks(pem))
+    labels = "".join(block.partition("\n")[0] for block in pem_blocks(pem))
     for needed, what in (("PRIVATE KEY", "private key"), ("BEGIN CERTIFICATE-", "certificate")):
         if needed not in labels:
             raise ValueError(f"the key store has no {what}. Put the key and its certificate chain into it")

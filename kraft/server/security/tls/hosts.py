@@ -9,10 +9,10 @@ def is_for_host(host: str, subject: str, alternative_names: Collection[str]) -> 
     """An address needs an alternative name. The common name counts only without any alternative host name."""
     if (address := _address(host)) is not None:
         return address in map(_address, alternative_names)
-    names = [each for each in alternative_names if _address(each) is None]
+    names = [name for name in alternative_names if _address(name) is None]
     names = names or re.findall(r"(?:^|,)CN=([^,]*)", subject)
     host = host.lower().removesuffix(".")
-    return any(each.lower() in {host, f"*.{host.partition('.')[2]}"} for each in names)
+    return any(name.lower() in {host, f"*.{host.partition('.')[2]}"} for name in names)
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:

@@ -22,7 +22,7 @@ _KEYWORDS: Final = {
 }
 _ENCODINGS: Final = {12: "utf-8", 19: "latin-1", 20: "latin-1", 22: "latin-1", 27: "latin-1", 30: "utf-16-be"}
 """By tag: UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString."""
-_ESCAPES: Final = str.maketrans({**{each: f"\\{each}" for each in ',=+<>#;"\\'}, "\0": "\\00"})
+_ESCAPES: Final = str.maketrans({**{character: f"\\{character}" for character in ',=+<>#;"\\'}, "\0": "\\00"})
 _BMP_STRING: Final = 30
 _VERSION_TAG: Final = 0xA0
 _EXTENSIONS_TAG: Final = 0xA3
@@ -47,8 +47,8 @@ def hosts_of(certificate: bytes) -> frozenset[str]:
 
     The other extensions stay unread: Java and OpenSSL accept forms of them that `cryptography` refuses.
     """
-    lists = (only_element(each.content) for each in _fields(certificate) if each.tag == _EXTENSIONS_TAG)
-    extensions = (elements(each.content) for listed in lists for each in elements(listed.content))
+    lists = (only_element(field.content) for field in _fields(certificate) if field.tag == _EXTENSIONS_TAG)
+    extensions = (elements(element.content) for listed in lists for element in elements(listed.content))
     values = (value.content for kind, *_, value in extensions if _dotted(kind.content) == _ALTERNATIVE_NAMES)
     return frozenset(
         str(ip_address(name.content)) if name.tag == _ADDRESS_TAG else name.content.decode("latin-1")
@@ -68,7 +68,7 @@ def has_dsa_key(certificate: bytes) -> bool:
 
 def _fields(certificate: bytes) -> list[Element]:
     signed, *_ = elements(only_element(certificate).content)
-    return [each for each in elements(signed.content) if each.tag != _VERSION_TAG]
+    return [field for field in elements(signed.content) if field.tag != _VERSION_TAG]
 
 
 def _attribute(attribute: Element) -> str:

@@ -58,7 +58,9 @@ class NodeTls:
         self._listeners: dict[str, _Watched] = {}
         self._has_listeners = asyncio.Event()
         """Set with the first TLS listener. Until then, a node is not woken to look at files."""
-        self.of_file = {name: each for name, each in config.network.protocols.items() if each.uses_tls}
+        self.of_file = {
+            name: protocol for name, protocol in config.network.protocols.items() if protocol.uses_tls
+        }
         """The protocols of the TLS listeners in the node's file."""
         for name, protocol in self.of_file.items():
             watched = _first_load(self.settings(name, protocol, {}))
@@ -85,7 +87,9 @@ class NodeTls:
 
     def asking_for_certificates(self) -> list[str]:
         """The listeners that require or request a client's certificate."""
-        modes = ((name, each.settings["ssl.client.auth"].lower()) for name, each in self._listeners.items())
+        modes = (
+            (name, listener.settings["ssl.client.auth"].lower()) for name, listener in self._listeners.items()
+        )
         return [name for name, mode in modes if mode in {"required", "requested"}]
 
     def trust_alike(self, first: str, second: str) -> bool:
@@ -101,7 +105,7 @@ class NodeTls:
         if watched is None:
             raise RefusedClientError("the listener has been removed")
         current = watched.current
-        wanted, in_use = (each.settings["ssl.client.auth"].lower() for each in (watched, current))
+        wanted, in_use = (loaded.settings["ssl.client.auth"].lower() for loaded in (watched, current))
         if wanted == "required" and in_use != "required":
             raise RefusedClientError(
                 "client certificates are required, and the listener's stores are not loaded"
@@ -110,12 +114,16 @@ class NodeTls:
 
     def certificates(self) -> list[CertificateInUse]:
         """The certificates of all key stores and trust stores in use."""
-        return [each for watched in self._listeners.values() for each in watched.current.certificates]
+        return [
+            certificate
+            for watched in self._listeners.values()
+            for certificate in watched.current.certificates
+        ]
 
     def out_of_date(self) -> set[str]:
         """The listeners whose own certificate is not valid now, so that callers refuse them."""
         now = datetime.now(UTC)
-        owns = (each.current.certificates[0] for each in self._listeners.values())
+        owns = (listener.current.certificates[0] for listener in self._listeners.values())
         return {own.listener for own in owns if not own.not_before <= now <= own.not_after}
 
     def check_node_is_secured(self, settings: TlsSettings) -> None:
@@ -202,8 +210,8 @@ class NodeTls:
             self._warn_of_missing_host(loaded)
 
     def _warn_of(self, loaded: ListenerTls, given: Mapping[str, str]) -> None:
-        for each in _weak_settings(loaded, given):
-            self._warn(str(each))
+        for weakness in _weak_settings(loaded, given):
+            self._warn(str(weakness))
         if problem := problem_with_chain(loaded):
             self._warn(problem)
         self._warn_of_missing_host(loaded)
@@ -238,7 +246,7 @@ def _read(settings: TlsSettings) -> tuple[str, dict[str, bytes] | TlsError]:
         files = read_files(settings)
     except TlsError as error:
         return str(error), error
-    return "sha256:" + ",".join(hashlib.sha256(each).hexdigest() for each in files.values()), files
+    return "sha256:" + ",".join(hashlib.sha256(content).hexdigest() for content in files.values()), files
 
 
 def _first_load(settings: TlsSettings) -> _Watched:

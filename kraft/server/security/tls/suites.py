@@ -73,7 +73,9 @@ def _set_modern_suites(context: ssl.SSLContext, names: list[str]) -> bool:
         context.set_ciphersuites(":".join(names))
     else:
         _call_set_ciphersuites(context, ":".join(names))
-    return {each["name"] for each in context.get_ciphers() if each["protocol"] == "TLSv1.3"} <= set(names)
+    return {cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] == "TLSv1.3"} <= set(
+        names
+    )
 
 
 def _call_set_ciphersuites(context: ssl.SSLContext, names: str) -> None:

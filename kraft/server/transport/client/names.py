@@ -26,8 +26,10 @@ class SharedLookupResolver(AbstractResolver):
         )
         flags = int(socket.AI_NUMERICHOST | socket.AI_NUMERICSERV)
         return [
-            ResolveResult(hostname=host, host=_numeric(address), port=port, family=each, proto=0, flags=flags)
-            for each, _, _, _, address in found
+            ResolveResult(
+                hostname=host, host=_numeric(address), port=port, family=found_family, proto=0, flags=flags
+            )
+            for found_family, _, _, _, address in found
         ]
 
     async def close(self) -> None:

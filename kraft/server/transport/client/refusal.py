@@ -30,16 +30,16 @@ async def lasting_refusal(
     await asyncio.sleep(CHECK_INTERVAL)  # most nodes are admitted by now, and dial nothing
     if is_admitted():
         return None
-    peers = [make_peer(ANY_NODE, each, lambda: None, lambda: None) for each in sorted(controllers)]
+    peers = [make_peer(ANY_NODE, address, lambda: None, lambda: None) for address in sorted(controllers)]
     async with contextlib.AsyncExitStack() as stack:
         for peer in peers:
             peer.start()
             stack.push_async_callback(peer.close)
         refused_for = 0.0
-        while peers and not is_admitted() and not any(each.connected for each in peers):
-            errors = [each.last_error for each in peers]
-            is_refused = all(isinstance(each, AuthenticationError) for each in errors)
-            lacks_permission = any(isinstance(each, NotPermittedError) for each in errors)
+        while peers and not is_admitted() and not any(peer.connected for peer in peers):
+            errors = [peer.last_error for peer in peers]
+            is_refused = all(isinstance(error, AuthenticationError) for error in errors)
+            lacks_permission = any(isinstance(error, NotPermittedError) for error in errors)
             refused_for = refused_for + CHECK_INTERVAL if is_refused else 0.0
             if refused_for >= (PATIENCE_FOR_PERMISSION if lacks_permission else PATIENCE):
                 return str(errors[0])

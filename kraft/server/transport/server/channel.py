@@ -54,10 +54,10 @@ class ServedChannel:
         """Send `head` and `payload` as one message. Raises TooLargeError, or the payload's read errors."""
         assert not self.is_busy, "a message would overtake the parts of the last message"
         size = 0
-        for each in payload:
-            size += each.size
+        for file_slice in payload:
+            size += file_slice.size
         if len(head) + size <= self._limits.whole:
-            self._outbox.post(self._prefix, head, *[each.bytes() for each in payload])
+            self._outbox.post(self._prefix, head, *[file_slice.bytes() for file_slice in payload])
             if self._outbox.is_full:
                 self._wait(None)
         else:

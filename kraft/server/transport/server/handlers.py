@@ -51,13 +51,13 @@ class Handlers(msgspec.Struct, frozen=True):
     def copy(self) -> Handlers:
         """The handlers that are registered so far."""
         tables = (self.calls, self.streams, self.notifications, self.channels)
-        return Handlers(self.limits, self.on_bug, *(dict[str, Any](each) for each in tables))
+        return Handlers(self.limits, self.on_bug, *(dict[str, Any](table) for table in tables))
 
     def check_name(self, method: str) -> None:
         """Raise ValueError for a name that is taken or does not fit into a URL."""
         if not METHOD_NAME.fullmatch(method):
             raise ValueError(f"{method!r} is not a valid method name")
-        if any(method in each for each in (self.calls, self.streams, self.notifications, self.channels)):
+        if any(method in table for table in (self.calls, self.streams, self.notifications, self.channels)):
             raise ValueError(f"{method!r} has a handler already")
 
     def handle(self, method: str, handler: CallHandler) -> None:

@@ -58,8 +58,8 @@ class Routes:
 
     def add(self, method: str, path: str, handler: Handler, permission: RoutePermission) -> None:
         """Add a route. GET includes HEAD, and `*` is every method."""
-        for each in ("HEAD", "GET") if method == "GET" else (method,):
-            self._permissions[self._router.add_route(each, path, handler)] = permission
+        for verb in ("HEAD", "GET") if method == "GET" else (method,):
+            self._permissions[self._router.add_route(verb, path, handler)] = permission
 
     def check_declared(self) -> None:
         """Raise TypeError if a route has reached the application by another way than `add`."""

@@ -53,12 +53,12 @@ def _check(
 async def describe_configs(call: Screening, message: DescribeConfigsRequest) -> DescribeConfigsResponse:
     """Need DESCRIBE_CONFIGS on each resource."""
     allowed, refused = await call.split(
-        message.resources, lambda each: _check(call, AclOperation.DESCRIBE_CONFIGS, each)
+        message.resources, lambda resource: _check(call, AclOperation.DESCRIBE_CONFIGS, resource)
     )
     response: DescribeConfigsResponse = await call.handle(replace(message, resources=allowed))
     make = DescribeConfigsResponse.DescribeConfigsResult
     response.results += await call.finish(
-        collect(make(*denial, each.resource_type, each.resource_name) for each, denial in refused)
+        collect(make(*denial, resource.resource_type, resource.resource_name) for resource, denial in refused)
     )
     return response
 
@@ -72,8 +72,8 @@ async def alter_configs(call: Screening, message: _Alter) -> Message:
     response = await call.handle(replace(message, resources=allowed)) if allowed else make()
     response.responses += await call.finish(
         collect(
-            make.AlterConfigsResourceResponse(*denial, each.resource_type, each.resource_name)
-            for each, denial in refused
+            make.AlterConfigsResourceResponse(*denial, resource.resource_type, resource.resource_name)
+            for resource, denial in refused
         )
     )
     result: Message = response
@@ -135,8 +135,8 @@ def _changes(message: _Alter, resource: Any) -> Iterator[str | None]:
         return
     if replaces:
         yield f"replace all configs{place}"
-    for each in resource.configs:
-        verb = "set" if replaces else name_of(AlterConfigOp, each.config_operation).lower()
-        key = TOPIC_KEYS.get(each.name) or GROUP_KEYS.get(each.name) or BROKER_KEYS.get(each.name)
-        is_shown = key is not None and not key.sensitive and each.value is not None
-        yield f"{verb} {each.name}{place}" + (f" = {each.value}" if is_shown else "")
+    for config in resource.configs:
+        verb = "set" if replaces else name_of(AlterConfigOp, config.config_operation).lower()
+        key = TOPIC_KEYS.get(config.name) or GROUP_KEYS.get(config.name) or BROKER_KEYS.get(config.name)
+        is_shown = key is not None and not key.sensitive and config.value is not None
+        yield f"{verb} {config.name}{place}" + (f" = {config.value}" if is_shown else "")

@@ -105,17 +105,17 @@ async def consumer_group_describe(
     response: ConsumerGroupDescribeResponse = await call.handle(replace(message, group_ids=allowed))
     groups = await call.finish(collect(_Consumers(*denial, group) for group, denial in refused))
     response.groups = groups + await call.finish(
-        collect_nested(_shown(call, each) for each in response.groups)
+        collect_nested(_shown(call, described) for described in response.groups)
     )
     return response
 
 
 def _shown(call: Screening, group: _Consumers) -> Steps[_Consumers]:
     assigned = (
-        each.topic_name
+        topic.topic_name
         for member in group.members
         for assignment in (member.assignment, member.target_assignment)
-        for each in assignment.topic_partitions
+        for topic in assignment.topic_partitions
     )
     if denial := (yield from first_hidden(call, assigned)):
         return _Consumers(*denial, group.group_id)
@@ -129,7 +129,7 @@ async def list_groups(call: Screening, message: ListGroupsRequest) -> ListGroups
     response: ListGroupsResponse = await call.handle(message)
     if not call.sees(ResourceType.CLUSTER, CLUSTER_NAME):
         response.groups = await call.keep(
-            response.groups, lambda each: call.sees(ResourceType.GROUP, each.group_id)
+            response.groups, lambda group: call.sees(ResourceType.GROUP, group.group_id)
         )
     return response
 

@@ -62,7 +62,7 @@ async def delete_records(call: Screening, message: DeleteRecordsRequest) -> Dele
 
     def check(topic: DeleteRecordsRequest.DeleteRecordsTopic) -> Denial | None:
         shown = topic.partitions[:_SHOWN_PARTITIONS]
-        offsets = ",".join(f"{each.partition_index}:{each.offset}" for each in shown)
+        offsets = ",".join(f"{partition.partition_index}:{partition.offset}" for partition in shown)
         more = "..." if len(topic.partitions) > len(shown) else ""
         return call.check_topic(AclOperation.DELETE, topic.name, f"delete records before {offsets}{more}")
 

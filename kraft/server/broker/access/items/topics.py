@@ -66,7 +66,7 @@ async def create_topics(call: Screening, message: CreateTopicsRequest) -> Create
     response: CreateTopicsResponse = await call.handle(replace(message, topics=allowed))
     response.topics = await call.finish(collect(map(shown, response.topics)))
     response.topics += await call.finish(
-        collect(_Created(each.name, None, *denial) for each, denial in refused)
+        collect(_Created(refused_topic.name, None, *denial) for refused_topic, denial in refused)
     )
     return response
 
@@ -81,7 +81,9 @@ async def create_partitions(call: Screening, message: CreatePartitionsRequest) -
     allowed, refused = await _split_distinct(call, message.topics, attrgetter("name"), check)
     response = await call.handle(replace(message, topics=allowed)) if allowed else CreatePartitionsResponse()
     make = CreatePartitionsResponse.CreatePartitionsTopicResult
-    response.results += await call.finish(collect(make(each.name, *denial) for each, denial in refused))
+    response.results += await call.finish(
+        collect(make(refused_topic.name, *denial) for refused_topic, denial in refused)
+    )
     return response
 
 
@@ -100,7 +102,7 @@ async def delete_topics(call: Screening, message: DeleteTopicsRequest) -> Delete
         call, message.topics, attrgetter("name", "topic_id"), lambda topic: _check_deletion(call, topic)
     )
     response = await call.handle(replace(message, topics=allowed)) if allowed else DeleteTopicsResponse()
-    response.responses += await call.finish(collect(result(*each) for each in refused))
+    response.responses += await call.finish(collect(result(*refusal) for refusal in refused))
     return response
 
 

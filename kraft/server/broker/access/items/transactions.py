@@ -80,7 +80,7 @@ async def add_partitions(call: Screening, message: AddPartitionsToTxnRequest) ->
     denials = {topic.name: denial for topic, denial in refused}
     spared = Denial(ErrorCode.OPERATION_NOT_ATTEMPTED)
     topics = await call.finish(
-        _not_added((each, denials.get(each.name, spared)) for each in message.v3_and_below_topics)
+        _not_added((asked, denials.get(asked.name, spared)) for asked in message.v3_and_below_topics)
     )
     await call.finish(_mark_unknown(call, (topic for topic in topics if topic.name not in denials)))
     return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)
@@ -97,9 +97,9 @@ def _not_added(refused: Iterable[tuple[Any, Denial]]) -> Steps[list[_Added]]:
 
 def _mark_unknown(call: Screening, topics: Iterable[_Added]) -> Steps[None]:
     for topic in topics:
-        for each in topic.results_by_partition:
-            if call.broker.replicas.topics.partition(topic.name, each.partition_index) is None:
-                each.partition_error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        for partition in topic.results_by_partition:
+            if call.broker.replicas.topics.partition(topic.name, partition.partition_index) is None:
+                partition.partition_error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             yield
 
 
@@ -146,8 +146,8 @@ async def describe_transactions(
 
 def _hide_topics(call: Screening, response: DescribeTransactionsResponse) -> Steps[None]:
     for state in response.transaction_states:
-        seen = yield from collect(call.sees(ResourceType.TOPIC, each.topic) for each in state.topics)
-        state.topics = [each for each, is_seen in zip(state.topics, seen, strict=True) if is_seen]
+        seen = yield from collect(call.sees(ResourceType.TOPIC, topic.topic) for topic in state.topics)
+        state.topics = [topic for topic, is_seen in zip(state.topics, seen, strict=True) if is_seen]
         yield
 
 
@@ -156,6 +156,6 @@ async def list_transactions(call: Screening, message: ListTransactionsRequest) -
     response: ListTransactionsResponse = await call.handle(message)
     response.transaction_states = await call.keep(
         response.transaction_states,
-        lambda each: call.sees(ResourceType.TRANSACTIONAL_ID, each.transactional_id),
+        lambda state: call.sees(ResourceType.TRANSACTIONAL_ID, state.transactional_id),
     )
     return response

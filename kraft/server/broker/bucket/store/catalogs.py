@@ -71,7 +71,9 @@ class CatalogFollower:
                 replica.log.remote = None
             self._logs_due.set()
         if image.configs is not before.configs:
-            self._once_left_out = {each for each in self._once_left_out if image.topics.find(each)}
+            self._once_left_out = {
+                topic_id for topic_id in self._once_left_out if image.topics.find(topic_id)
+            }
             self._once_left_out.update(topic.topic_id.bytes for topic in left_out_topics(image))
         if image.bucket != before.bucket or image.configs is not before.configs:
             self._take_offered()

@@ -107,7 +107,7 @@ class LogUpload:
         if growth.remote.end_offset < self.snapshot.end_offset:
             old = await self._old_segments(growth.remote.end_offset)
             span = await self._run(growth.add_segment(self._context.puts.packer, most_bytes, old))
-            if span is not None and all(span.content != each.content for each in old):
+            if span is not None and all(span.content != old_span.content for old_span in old):
                 new_object = span.content.object_name
         self.drafts.add(await self._run(growth.draft()), new_object)
         if growth.remote.end_offset == self.snapshot.end_offset:

@@ -66,7 +66,7 @@ def api_versions(context: BrokerContext, request: Request) -> Sequence[bytes]:
 def api_versions_error(context: AdminContext, message: ApiVersionsRequest) -> ErrorCode:
     """The error of a request that names invalid software, or expects another node."""
     software = (message.client_software_name, message.client_software_version)
-    if not all(each is None or _SOFTWARE.fullmatch(each) for each in software):
+    if not all(text is None or _SOFTWARE.fullmatch(text) for text in software):
         return ErrorCode.INVALID_REQUEST
     if (message.cluster_id is None) != (message.node_id == -1):
         return ErrorCode.INVALID_REQUEST
@@ -93,7 +93,7 @@ def _table(
         if with_telemetry or api.subject != "telemetry"
     ]
     keys.append(response.ApiVersion(api_key=STREAMS_GROUP_HEARTBEAT, min_version=0, max_version=0))
-    keys.sort(key=lambda each: each.api_key)
+    keys.sort(key=lambda api: api.api_key)
     table = with_features(
         response(error_code=0, api_keys=keys, metadata_id=metadata_id), version, levels, epoch
     )

@@ -30,7 +30,9 @@ def damage_of_replica(context: BrokerContext, name: ReplicaName, replica: LocalR
     log = replica.log
     refused = set(context.scrubber.refused_damage(replica))
     listed = log.integrity.ranges[:MAX_LISTED_RANGES]
-    ranges = tuple(DamagedRange(each.start, each.end, each.is_located, each in refused) for each in listed)
+    ranges = tuple(
+        DamagedRange(damage.start, damage.end, damage.is_located, damage in refused) for damage in listed
+    )
     is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
     return ReplicaDamage(name, log.end_offset, ranges, log.is_barred, is_verifying)
 

@@ -37,7 +37,9 @@ class DescribeClusterHandler:
         image = context.metadata.image
         listener = self._advertised(request.connection.session.listener)
         registered = sorted(image.brokers.items())
-        for broker in [each for _, each in registered if not each.fenced or message.include_fenced_brokers]:
+        for broker in [
+            broker for _, broker in registered if not broker.fenced or message.include_fenced_brokers
+        ]:
             endpoint = broker.endpoint(listener)
             if endpoint is not None:
                 brokers.append(
@@ -64,11 +66,11 @@ class DescribeClusterHandler:
     def _shared_machines(self) -> list[DescribeClusterResponse.BrokerMachine]:
         """The brokers of the machines that run several processes."""
         brokers = self._context.metadata.image.brokers.values()
-        shared = {each.process_of for each in brokers}
+        shared = {broker.process_of for broker in brokers}
         return [
-            DescribeClusterResponse.BrokerMachine(broker_id=each.broker_id, machine=each.machine)
-            for each in brokers
-            if each.machine in shared
+            DescribeClusterResponse.BrokerMachine(broker_id=broker.broker_id, machine=broker.machine)
+            for broker in brokers
+            if broker.machine in shared
         ]
 
     def _versions(self) -> list[DescribeClusterResponse.NodeVersion]:

@@ -50,12 +50,12 @@ class DescribeQuorumHandler:
             )
             topics.append(make(topic_name=topic.topic_name, partitions=partitions))
             yield
-        learners = (each for each in quorum.observers if each.is_learner)
-        controllers = {each.node_id: each for each in (*learners, *quorum.voters)}
+        learners = (observer for observer in quorum.observers if observer.is_learner)
+        controllers = {controller.node_id: controller for controller in (*learners, *quorum.voters)}
         node = DescribeQuorumResponse.Node
         nodes = [
-            node(each.node_id, [node.Listener(quorum.listener_name, each.host, each.port)])
-            for each in controllers.values()
+            node(controller.node_id, [node.Listener(quorum.listener_name, controller.host, controller.port)])
+            for controller in controllers.values()
         ]
         return DescribeQuorumResponse(error_code=0, error_message="", topics=topics, nodes=nodes)
 

@@ -104,9 +104,11 @@ def _describe(index: int, partition: PartitionImage, brokers: BrokerStates, vers
         replica_nodes=list(partition.replicas),
         isr_nodes=list(partition.isr),
         offline_replicas=[
-            each
-            for each in partition.replicas
-            if each not in brokers.unfenced or each in brokers.without_listener or each in partition.offline
+            replica
+            for replica in partition.replicas
+            if replica not in brokers.unfenced
+            or replica in brokers.without_listener
+            or replica in partition.offline
         ],
     )
 

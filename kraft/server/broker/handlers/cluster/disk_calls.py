@@ -42,14 +42,14 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
     damaged = await _damaged_logs(context)
     for path, strays in (await context.log_directories.stray_logs()).items():
         volume = context.log_directories.reserve.volumes[path]
-        size = sum(each.size for each in strays)
+        size = sum(stray.size for stray in strays)
         logs = tuple(log for directory, log in damaged if directory == path)
         truncated = tuple(
             TruncatedLog(
-                absolute_path(each.directory), each.topic, each.partition, each.size, each.is_ordered
+                absolute_path(stray.directory), stray.topic, stray.partition, stray.size, stray.is_ordered
             )
-            for each in strays
-            if each.is_truncated_copy
+            for stray in strays
+            if stray.is_truncated_copy
         )
         kafka_size = await in_disk_thread(partial(_kafka_size, context.log_directories.storage, path))
         directories.append(
@@ -97,7 +97,7 @@ async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, Damage
     states = context.log_directories.states
     found = []
     for replica in islice(
-        (each for each in context.replicas if each.log.integrity.damaged), MAX_LISTED_DAMAGE
+        (replica for replica in context.replicas if replica.log.integrity.damaged), MAX_LISTED_DAMAGE
     ):
         log = replica.log
         if ranges := log.integrity.ranges:
@@ -110,8 +110,8 @@ async def _damaged_logs(context: BrokerContext) -> list[tuple[str | None, Damage
 
 async def list_strays(context: BrokerContext, _: Nothing) -> Strays:
     """Answer LIST_STRAYS."""
-    strays = sorted(await _all_strays(context), key=lambda each: (-each.size, each.directory))
-    listed = tuple(_described(context, each) for each in strays[:MAX_LISTED_STRAYS])
+    strays = sorted(await _all_strays(context), key=lambda stray: (-stray.size, stray.directory))
+    listed = tuple(_described(context, stray) for stray in strays[:MAX_LISTED_STRAYS])
     return Strays(listed, len(strays) - len(listed))
 
 

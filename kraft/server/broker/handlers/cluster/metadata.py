@@ -88,11 +88,17 @@ class MetadataHandler:
         image = self._context.metadata.image
         topics = image.topics
         if len(topics if message.topics is None else message.topics) > MANY_TOPICS:
-            return {broker_id for broker_id, each in image.brokers.items() if not each.fenced} - {
+            return {broker_id for broker_id, broker in image.brokers.items() if not broker.fenced} - {
                 self._context.node_id
             }
-        asked = topics if message.topics is None else (topics.get(each.name or "") for each in message.topics)
-        leaders = {each for topic in asked if topic is not None for each in self._described.of(topic).leaders}
+        asked = (
+            topics
+            if message.topics is None
+            else (topics.get(asked_topic.name or "") for asked_topic in message.topics)
+        )
+        leaders = {
+            leader for topic in asked if topic is not None for leader in self._described.of(topic).leaders
+        }
         return leaders - {self._context.node_id, NO_LEADER}
 
     async def _respond_with_live_leaders(
@@ -222,9 +228,11 @@ class MetadataHandler:
 
     def _descriptions(self, image: MetadataImage, listener: str) -> DescribedTopics:
         """The descriptions for the present state of the brokers, as a client of `listener` sees them."""
-        unfenced = frozenset([broker_id for broker_id, each in image.brokers.items() if not each.fenced])
+        unfenced = frozenset([broker_id for broker_id, broker in image.brokers.items() if not broker.fenced])
         suspected = frozenset(filter(self._context.suspected_leaders.suspects, unfenced))
-        lacking = frozenset([each for each in unfenced if image.brokers[each].endpoint(listener) is None])
+        lacking = frozenset(
+            [unfenced_id for unfenced_id in unfenced if image.brokers[unfenced_id].endpoint(listener) is None]
+        )
         states = BrokerStates(unfenced, suspected, lacking)
         if lacking:
             described = self._described_for_rare_listener.under(states)

@@ -151,10 +151,13 @@ class PrivateCallHandler:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"a call may name at most {MAX_GROUPS} groups")
         rights = self._context.rights
         allowed = {
-            each: rights.allows(request, DESCRIBE_TASKS.needs, ResourceType.GROUP, each) for each in group_ids
+            group_id: rights.allows(request, DESCRIBE_TASKS.needs, ResourceType.GROUP, group_id)
+            for group_id in group_ids
         }
         found = await self._context.shares.task_counter.count(
             list(filter(allowed.get, allowed)), rights.topic_filter(request)
         )
         denied = ErrorCode.GROUP_AUTHORIZATION_FAILED
-        return found + [GroupTasks(each, denied) for each, is_allowed in allowed.items() if not is_allowed]
+        return found + [
+            GroupTasks(group_id, denied) for group_id, is_allowed in allowed.items() if not is_allowed
+        ]

@@ -74,7 +74,7 @@ class RaftVoterHandlers:
     async def _is_voter(self, change: VoterChange) -> bool:
         quorum = await self._controller.describe_quorum(change.timeout)
         wanted = change.node_id, change.directory_id
-        return any((each.node_id, each.directory_id) == wanted for each in quorum.voters)
+        return any((voter.node_id, voter.directory_id) == wanted for voter in quorum.voters)
 
 
 async def _response[R: (AddRaftVoterResponse, RemoveRaftVoterResponse, UnregisterControllerResponse)](

@@ -19,8 +19,8 @@ class UpdateFeaturesHandler:
 
     async def __call__(self, request: Request, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
         updates = await self._context.turns.collect(
-            FeatureUpdate(each.feature, each.max_version_level, each.upgrade_type)
-            for each in message.feature_updates
+            FeatureUpdate(update.feature, update.max_version_level, update.upgrade_type)
+            for update in message.feature_updates
         )
         command = FinalizeFeatures(tuple(updates), bool(message.validate_only))
         try:

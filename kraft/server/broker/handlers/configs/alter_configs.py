@@ -30,13 +30,13 @@ class AlterConfigsHandler:
         make = AlterConfigsResponse.AlterConfigsResourceResponse
         return AlterConfigsResponse(
             responses=await self._context.turns.collect(
-                make(each.error_code, each.error_message, each.type, each.name) for each in results
+                make(result.error_code, result.error_message, result.type, result.name) for result in results
             )
         )
 
 
 def _resource(asked: AlterConfigsRequest.AlterConfigsResource) -> Steps[AlterConfigsResource]:
     ops = yield from collect(
-        ConfigAlteration(each.name, AlterConfigOp.SET, each.value) for each in asked.configs
+        ConfigAlteration(config.name, AlterConfigOp.SET, config.value) for config in asked.configs
     )
     return AlterConfigsResource(asked.resource_type, asked.resource_name, tuple(ops))

@@ -78,7 +78,7 @@ def _in_kafkas_order(quotas: Mapping[str, float]) -> list[tuple[str, float]]:
     """
     producers_place = -1 if len(quotas) == 4 else 1
     return sorted(
-        quotas.items(), key=lambda each: (producers_place * (each[0] == QuotaKind.PRODUCE.value), each)
+        quotas.items(), key=lambda quota: (producers_place * (quota[0] == QuotaKind.PRODUCE.value), quota)
     )
 
 
@@ -88,21 +88,21 @@ _ANY_NAME = object()
 def _filter(components: list[DescribeClientQuotasRequest.ComponentData]) -> dict[str, object]:
     """The filter for each entity type: a name, None for the default entity, or _ANY_NAME."""
     wanted: dict[str, object] = {}
-    for each in components:
-        kind = each.entity_type
+    for component in components:
+        kind = component.entity_type
         if not kind:
             raise _invalid("Invalid empty entity type.")
         if kind in wanted:
             raise _invalid(f"Entity type {kind} cannot appear more than once in the filter.")
         if kind not in (USER, CLIENT_ID, IP):
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"Unsupported entity type {kind}")
-        if each.match_type not in (EXACT, DEFAULT, ANY):
-            raise _invalid(f"Unknown match type {each.match_type}")
-        if (each.match_type == EXACT) != (each.match is not None):
+        if component.match_type not in (EXACT, DEFAULT, ANY):
+            raise _invalid(f"Unknown match type {component.match_type}")
+        if (component.match_type == EXACT) != (component.match is not None):
             raise _invalid(
                 "A match string is required for an exact match, and not allowed for other match types."
             )
-        wanted[kind] = _ANY_NAME if each.match_type == ANY else each.match
+        wanted[kind] = _ANY_NAME if component.match_type == ANY else component.match
     if IP in wanted and len(wanted) > 1:
         raise _invalid(
             "Invalid entity filter component combination. IP filter component should not be used with user "
@@ -137,7 +137,7 @@ class AlterClientQuotasHandler:
         except KafkaError as error:
             results = tuple(
                 await self._context.turns.collect(
-                    QuotaResult(each.entity, error.code, error.message or None) for each in entries
+                    QuotaResult(entry.entity, error.code, error.message or None) for entry in entries
                 )
             )
         return AlterClientQuotasResponse(

@@ -35,11 +35,13 @@ async def change_configs(
         command = replace(command, client=Sponsor(session.address[0], session.principal).text())
     passed, unchecked = await context.turns.finish(split_in_steps(_needs_check, command.resources))
     refused = []
-    for each in unchecked:
+    for resource in unchecked:
         try:
-            passed.append(await _checked(context, each, replace=command.replace))
+            passed.append(await _checked(context, resource, replace=command.replace))
         except KafkaError as error:
-            refused.append(AlterConfigsResult(each.type, each.name, error.code, shorten_message(error)))
+            refused.append(
+                AlterConfigsResult(resource.type, resource.name, error.code, shorten_message(error))
+            )
         await context.turns.lane.next_turn()  # a long list must not hold the event loop
     return (*await _forward(context, replace(command, resources=tuple(passed))), *refused)
 
@@ -72,8 +74,8 @@ async def _forward(context: AdminContext, command: IncrementalAlterConfigs) -> t
     except KafkaError as error:
         return tuple(
             await context.turns.collect(
-                AlterConfigsResult(each.type, each.name, error.code, error.message)
-                for each in command.resources
+                AlterConfigsResult(resource.type, resource.name, error.code, error.message)
+                for resource in command.resources
             )
         )
     assert isinstance(reply, IncrementalAlterConfigsReply)

@@ -36,13 +36,13 @@ class IncrementalAlterConfigsHandler:
             command = IncrementalAlterConfigs(tuple(stored), message.validate_only, replace=False)
             results += await change_configs(self._context, request, command)
         results += await self._context.turns.collect(
-            alter_loggers(self._context.node_id, each, validate_only=message.validate_only)
-            for each in loggers
+            alter_loggers(self._context.node_id, resource, validate_only=message.validate_only)
+            for resource in loggers
         )
         make = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         return IncrementalAlterConfigsResponse(
             responses=await self._context.turns.collect(
-                make(each.error_code, each.error_message, each.type, each.name) for each in results
+                make(result.error_code, result.error_message, result.type, result.name) for result in results
             )
         )
 
@@ -53,6 +53,6 @@ def _is_logger(resource: AlterConfigsResource) -> bool:
 
 def _resource(asked: IncrementalAlterConfigsRequest.AlterConfigsResource) -> Steps[AlterConfigsResource]:
     ops = yield from collect(
-        ConfigAlteration(each.name, each.config_operation, each.value) for each in asked.configs
+        ConfigAlteration(config.name, config.config_operation, config.value) for config in asked.configs
     )
     return AlterConfigsResource(asked.resource_type, asked.resource_name, tuple(ops))

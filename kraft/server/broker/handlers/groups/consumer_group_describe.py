@@ -66,8 +66,8 @@ class ConsumerGroupDescribeHandler:
 
     def _members(self, group: DescribedConsumerGroup) -> Steps[list[_Member]]:
         members = []
-        for each in group.members:
-            members.append(self._member(each))
+        for member in group.members:
+            members.append(self._member(member))
             yield
         return members
 

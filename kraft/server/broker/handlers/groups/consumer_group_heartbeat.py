@@ -90,7 +90,7 @@ def _owned(topics: list[ConsumerGroupHeartbeatRequest.TopicPartitions] | None) -
     if topics is None:
         return None
     return frozenset(
-        (_NO_TOPIC if each.topic_id is None else each.topic_id.bytes, partition)
-        for each in topics
-        for partition in each.partitions
+        (_NO_TOPIC if topic.topic_id is None else topic.topic_id.bytes, partition)
+        for topic in topics
+        for partition in topic.partitions
     )

@@ -55,15 +55,15 @@ class DescribeGroupsHandler:
 
     def _members(self, group: DescribedGroup) -> Steps[list[_Member]]:
         members = []
-        for each in group.members:
+        for member in group.members:
             members.append(
                 _Member(
-                    member_id=each.member_id,
-                    group_instance_id=each.instance_id,
-                    client_id=each.client_id,
-                    client_host=each.client_host,
-                    member_metadata=each.metadata,
-                    member_assignment=each.assignment,
+                    member_id=member.member_id,
+                    group_instance_id=member.instance_id,
+                    client_id=member.client_id,
+                    client_host=member.client_host,
+                    member_metadata=member.metadata,
+                    member_assignment=member.assignment,
                 )
             )
             yield

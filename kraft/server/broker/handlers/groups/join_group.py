@@ -32,7 +32,7 @@ class JoinGroupHandler:
             message.session_timeout_ms,
             message.rebalance_timeout_ms,
             message.protocol_type,
-            tuple(Protocol(each.name, bytes(each.metadata)) for each in message.protocols),
+            tuple(Protocol(protocol.name, bytes(protocol.metadata)) for protocol in message.protocols),
             requires_member_id(request.version),
             skips_assignment(request.version),
             message.reason or "",
@@ -55,7 +55,9 @@ class JoinGroupHandler:
             skip_assignment=reply.skip_assignment,
             member_id=reply.member_id,
             members=[
-                make(member_id=each.member_id, group_instance_id=each.instance_id, metadata=each.metadata)
-                for each in reply.members
+                make(
+                    member_id=member.member_id, group_instance_id=member.instance_id, metadata=member.metadata
+                )
+                for member in reply.members
             ],
         )

@@ -30,15 +30,17 @@ class LeaveGroupHandler:
         self, group_id: str, members: tuple[LeaveGroupRequest.MemberIdentity, ...]
     ) -> list[LeaveGroupResponse.MemberResponse]:
         """Remove members. For an unknown group, each member gets UNKNOWN_MEMBER_ID. Raises KafkaError."""
-        identities = tuple(MemberIdentity(each.member_id, each.group_instance_id) for each in members)
-        command = LeaveGroup(group_id, identities, next((each.reason for each in members if each.reason), ""))
+        identities = tuple(MemberIdentity(member.member_id, member.group_instance_id) for member in members)
+        command = LeaveGroup(
+            group_id, identities, next((member.reason for member in members if member.reason), "")
+        )
         try:
             reply = await self._groups.submit(group_id, lambda shard, *now: shard.leave(command, *now))
             results = reply.members
         except KafkaError as error:
             if error.code is not ErrorCode.UNKNOWN_MEMBER_ID:
                 raise
-            results = tuple((each, error.code) for each in command.members)
+            results = tuple((member, error.code) for member in command.members)
         return [
             LeaveGroupResponse.MemberResponse(who.member_id, who.instance_id, code) for who, code in results
         ]

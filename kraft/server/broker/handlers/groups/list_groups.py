@@ -28,13 +28,13 @@ class ListGroupsHandler:
 
     def _listed(self, groups: list[ListedGroup]) -> Steps[list[ListGroupsResponse.ListedGroup]]:
         listed = []
-        for each in groups:
+        for group in groups:
             listed.append(
                 ListGroupsResponse.ListedGroup(
-                    group_id=each.group_id,
-                    protocol_type=each.protocol_type,
-                    group_state=each.state,
-                    group_type=each.kind,
+                    group_id=group.group_id,
+                    protocol_type=group.protocol_type,
+                    group_state=group.state,
+                    group_type=group.kind,
                 )
             )
             yield

@@ -87,7 +87,7 @@ class OffsetCommitHandler:
             indexes, positions, epochs, metadata = zip(*partitions, strict=True)
             if min(indexes) < 0 or max(indexes) >= len(found.partitions):
                 return False
-            texts = [each or "" for each in metadata] if any(metadata) else repeat("")
+            texts = [text or "" for text in metadata] if any(metadata) else repeat("")
             offsets += map(_new_offset, zip(repeat(found.name), indexes, positions, epochs, texts))
             answered.append((name, topic_id, indexes))
         if not 0 < len(offsets) <= OFFSETS_AT_ONCE:
@@ -185,7 +185,7 @@ class OffsetCommitHandler:
         parts = []
         for start in range(0, len(offsets), OFFSETS_AT_ONCE):
             part = _command(message, offsets[start : start + OFFSETS_AT_ONCE], version)
-            same = are_same({each.topic for each in part.offsets}, known, replicas.topics)
+            same = are_same({offset.topic for offset in part.offsets}, known, replicas.topics)
             parts.append((len(part.offsets), self._submit(part) if same else None))
             await asyncio.sleep(0)
         slot.end_hold()

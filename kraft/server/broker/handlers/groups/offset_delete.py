@@ -31,12 +31,14 @@ class OffsetDeleteHandler:
 
     async def _delete(self, group_id: str, asked: tuple[PartitionName, ...]) -> list[ErrorCode]:
         known = self._context.metadata.image.topics
-        command = DeleteOffsets(group_id, tuple(each for each in asked if known.partition(*each) is not None))
+        command = DeleteOffsets(
+            group_id, tuple(partition for partition in asked if known.partition(*partition) is not None)
+        )
         codes = await self._context.groups.submit(
             group_id, lambda shard, *now: shard.delete_offsets(command, *now)
         )
         results = dict(zip(command.partitions, codes, strict=True))
-        return [results.get(each, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for each in asked]
+        return [results.get(partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for partition in asked]
 
 
 def _response(message: OffsetDeleteRequest, codes: Iterator[ErrorCode]) -> Steps[OffsetDeleteResponse]:

@@ -115,19 +115,19 @@ class OffsetFetchHandler:
             if by_id and topic is None:
                 continue
             partitions = []
-            for each in offsets:
+            for committed in offsets:
                 yield
-                if each.metadata:
-                    if (name, each.partition) in sent:
+                if committed.metadata:
+                    if (name, committed.partition) in sent:
                         continue
-                    sent.add((name, each.partition))
+                    sent.add((name, committed.partition))
                 partitions.append(
                     _Topic.OffsetFetchResponsePartitions(
-                        partition_index=each.partition,
-                        committed_offset=each.offset,
-                        committed_leader_epoch=each.leader_epoch,
-                        metadata=each.metadata,
-                        error_code=each.error,
+                        partition_index=committed.partition,
+                        committed_offset=committed.offset,
+                        committed_leader_epoch=committed.leader_epoch,
+                        metadata=committed.metadata,
+                        error_code=committed.error,
                     )
                 )
             topic_id = None if topic is None else topic.topic_id

@@ -39,7 +39,7 @@ class SyncGroupHandler:
             message.group_instance_id,
             message.protocol_type,
             message.protocol_name,
-            {each.member_id: bytes(each.assignment) for each in message.assignments},
+            {assignment.member_id: bytes(assignment.assignment) for assignment in message.assignments},
         )
         reply: SyncReply = await self._groups.submit(
             command.group_id, lambda shard, *now: shard.sync(command, *now)

@@ -62,7 +62,7 @@ async def _await_all(
     deletions: list[_Deletion], is_done: Callable[[_Deletion], bool], timeout: float
 ) -> None:
     """Wait until each deletion `is_done`, for at most `timeout` seconds."""
-    partitions = [each.partition for each in deletions if each.partition is not None]
+    partitions = [deletion.partition for deletion in deletions if deletion.partition is not None]
     with contextlib.suppress(TimeoutError), watching(partitions) as change:
         async with asyncio.timeout(timeout):
             while not all(map(is_done, deletions)):
@@ -76,9 +76,9 @@ async def _await_replicas(deletions: list[_Deletion], timeout: float) -> None:
     """Wait for all replicas. Partitions whose followers lag for `timeout` seconds get REQUEST_TIMED_OUT."""
     await _await_all(deletions, _Deletion.has_left_leader, MAX_TIMEOUT)
     await _await_all(deletions, _Deletion.poll, timeout)
-    for each in deletions:
-        if not each.poll():
-            each.error = ErrorCode.REQUEST_TIMED_OUT
+    for deletion in deletions:
+        if not deletion.poll():
+            deletion.error = ErrorCode.REQUEST_TIMED_OUT
 
 
 class DeleteRecordsHandler:
@@ -98,17 +98,19 @@ class DeleteRecordsHandler:
         offsets: dict[tuple[str, int], int] = {}
         await turns.finish(in_chunks(offsets.update, entries))
         deletions = await turns.collect(self._delete(*key, offset) for key, offset in offsets.items())
-        begun = [each for each in deletions if each.partition is not None]
+        begun = [deletion for deletion in deletions if deletion.partition is not None]
         await _await_replicas(begun, request_timeout(message.timeout_ms))
         await self._make_durable(begun, request_timeout(message.timeout_ms))
         results = (
             (
-                each.topic,
+                deletion.topic,
                 _Partition(
-                    partition_index=each.index, low_watermark=each.low_watermark, error_code=each.error
+                    partition_index=deletion.index,
+                    low_watermark=deletion.low_watermark,
+                    error_code=deletion.error,
                 ),
             )
-            for each in deletions
+            for deletion in deletions
         )
         topics = await turns.finish(by_topic(DeleteRecordsResponse.DeleteRecordsTopicResult, results))
         await turns.finish(clear_in_steps(deletions))
@@ -116,14 +118,16 @@ class DeleteRecordsHandler:
 
     async def _make_durable(self, deletions: list[_Deletion], timeout: float) -> None:
         advanced = {
-            each.partition: each for each in deletions if each.partition is not None and not each.error
+            deletion.partition: deletion
+            for deletion in deletions
+            if deletion.partition is not None and not deletion.error
         }
-        starts = {partition: each.wanted for partition, each in advanced.items()}
+        starts = {partition: deletion.wanted for partition, deletion in advanced.items()}
         is_saved = await self._context.durable_starts.save(starts, timeout)
-        for each in advanced.values():
-            is_complete = each.poll() and is_saved  # the poll notes a lost leadership
-            if not is_complete and not each.error:
-                each.error = ErrorCode.REQUEST_TIMED_OUT
+        for deletion in advanced.values():
+            is_complete = deletion.poll() and is_saved  # the poll notes a lost leadership
+            if not is_complete and not deletion.error:
+                deletion.error = ErrorCode.REQUEST_TIMED_OUT
 
     def _delete(self, topic: str, index: int, offset: int) -> _Deletion:
         try:

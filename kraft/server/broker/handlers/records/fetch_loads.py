@@ -31,7 +31,7 @@ class FetchLoads:
         self._waited = 0.0
         later = asyncio.get_running_loop().call_later
         self._timers = [
-            later(each, self._note_wait, each) for each in (WAIT_WITH_RECORDS, WAIT_WITHOUT_RECORDS)
+            later(seconds, self._note_wait, seconds) for seconds in (WAIT_WITH_RECORDS, WAIT_WITHOUT_RECORDS)
         ]
 
     def holds_back(self, fetched: FetchResults) -> bool:

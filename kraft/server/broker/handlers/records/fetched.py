@@ -118,14 +118,14 @@ class FetchResults:
     @property
     def has_fresh_records(self) -> bool:
         """Whether the results have records from the tail of a log."""
-        return any(each.size and not each.is_old for each in map(_records, self.results))
+        return any(records.size and not records.is_old for records in map(_records, self.results))
 
     @property
     def may_wait_for_bucket(self) -> bool:
         """Whether no records would be delayed. Only in a single look do remote records wait for others."""
         if not self.size or not self.is_single_look:
             return not self.size
-        return all(isinstance(each.file, VirtualFile) for each in map(_records, self.results))
+        return all(isinstance(records.file, VirtualFile) for records in map(_records, self.results))
 
     def tailed_partition(self) -> tuple[TopicRef, int] | None:
         """The lowest partition with records, if the results have all records that the client may read."""
@@ -216,7 +216,7 @@ class FetchResults:
         if index not in self._loaded:
             if len(self._loaded) >= MAX_LOADS:
                 return
-            promised = sum([self.wanted[each].max_bytes for each in self.awaited])
+            promised = sum([self.wanted[position].max_bytes for position in self.awaited])
             if (self.size or self.awaited) and self.size + promised >= self._max_bytes:
                 return
             self._loaded += (index,)

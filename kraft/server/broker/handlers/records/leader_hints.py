@@ -31,7 +31,9 @@ def leader_hint(context: BrokerContext, topic: TopicRef, index: int, code: int) 
 def hints_in_steps(results: Sequence[ProduceResult | FetchResult]) -> Steps[set[LeaderHint]]:
     """The distinct hints of many results."""
     hints: set[LeaderHint] = set()
-    yield from in_chunks(lambda some: hints.update(each.leader for each in some if each.leader), results)
+    yield from in_chunks(
+        lambda some: hints.update(result.leader for result in some if result.leader), results
+    )
     return hints
 
 

@@ -57,17 +57,17 @@ class AclHandlers:
     async def create(self, request: Request, message: CreateAclsRequest) -> CreateAclsResponse:
         """Create each valid ACL."""
         turns = self._context.turns
-        creations = await turns.collect(AclCreation(*astuple(each)) for each in message.creations)
+        creations = await turns.collect(AclCreation(*astuple(creation)) for creation in message.creations)
         results = await self._change(CreateAcls(tuple(creations)), len(creations))
         make = CreateAclsResponse.AclCreationResult
         return CreateAclsResponse(
-            results=await turns.collect(make(each.error_code, each.error_message) for each in results)
+            results=await turns.collect(make(result.error_code, result.error_message) for result in results)
         )
 
     async def delete(self, request: Request, message: DeleteAclsRequest) -> DeleteAclsResponse:
         """Delete the ACLs that match, and list them by filter."""
         turns = self._context.turns
-        filters = await turns.collect(AclFilter(*astuple(each)) for each in message.filters)
+        filters = await turns.collect(AclFilter(*astuple(acl_filter)) for acl_filter in message.filters)
         results = await self._change(DeleteAcls(tuple(filters)), len(filters))
         return DeleteAclsResponse(filter_results=await turns.finish(collect_nested(map(_filtered, results))))
 

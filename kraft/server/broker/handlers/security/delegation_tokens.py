@@ -79,7 +79,7 @@ class DelegationTokenHandlers:
                 requester,
                 renewers,
                 message.max_lifetime_ms,
-                tuple(each.created_offset for each in credentials),
+                tuple(credential.created_offset for credential in credentials),
             )
             token = await self._change(request, command, "create")
         except KafkaError as error:
@@ -144,10 +144,10 @@ class DelegationTokenHandlers:
         if len(message.renewers) > MAX_RENEWERS:
             raise KafkaError(ErrorCode.POLICY_VIOLATION)
         if not owner.startswith(f"{_USER}:") or any(
-            each.principal_type != _USER for each in message.renewers
+            renewer.principal_type != _USER for renewer in message.renewers
         ):
             raise KafkaError(ErrorCode.INVALID_PRINCIPAL_TYPE)
-        renewers = tuple(f"{_USER}:{each.principal_name}" for each in message.renewers)
+        renewers = tuple(f"{_USER}:{renewer.principal_name}" for renewer in message.renewers)
         if sum(map(len, (owner, requester, *renewers))) > LONGEST_NAMES:
             raise KafkaError(ErrorCode.POLICY_VIOLATION)
         return renewers
@@ -208,6 +208,6 @@ def _parts(principal: str) -> tuple[str, str]:
 
 
 def _described(token: DelegationTokenRecord, hmac: bytes) -> _Described:
-    renewers = [_Described.DescribedDelegationTokenRenewer(*_parts(each)) for each in token.renewers]
+    renewers = [_Described.DescribedDelegationTokenRenewer(*_parts(renewer)) for renewer in token.renewers]
     times = (token.issue_ms, token.expiry_ms, token.max_ms)
     return _Described(*_parts(token.owner), *_parts(token.requester), *times, token.token_id, hmac, renewers)

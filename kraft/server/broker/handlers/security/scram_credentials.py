@@ -65,8 +65,8 @@ class DescribeUserScramCredentialsHandler:
             text = f"Attempt to describe a user credential that does not exist: {user}"
             return _Described(user=user, error_code=code, error_message=text, credential_infos=[])
         infos = [
-            _Described.CredentialInfo(mechanism=each.mechanism, iterations=each.iterations)
-            for each in credentials
+            _Described.CredentialInfo(mechanism=credential.mechanism, iterations=credential.iterations)
+            for credential in credentials
         ]
         return _Described(user=user, error_code=0, error_message=None, credential_infos=infos)
 
@@ -82,11 +82,17 @@ class AlterUserScramCredentialsHandler:
     ) -> AlterUserScramCredentialsResponse:
         turns = self._context.turns
         deletions = await turns.collect(
-            ScramDeletion(each.name, each.mechanism) for each in message.deletions
+            ScramDeletion(deletion.name, deletion.mechanism) for deletion in message.deletions
         )
         upsertions = await turns.collect(
-            ScramUpsertion(each.name, each.mechanism, each.iterations, each.salt, each.salted_password)
-            for each in message.upsertions
+            ScramUpsertion(
+                upsertion.name,
+                upsertion.mechanism,
+                upsertion.iterations,
+                upsertion.salt,
+                upsertion.salted_password,
+            )
+            for upsertion in message.upsertions
         )
         results: Iterable[ScramResult]
         try:
@@ -94,13 +100,15 @@ class AlterUserScramCredentialsHandler:
         except KafkaError as error:
             code = error.code
             text = error.message or None
-            named = chain((each.user for each in deletions), (each.user for each in upsertions))
+            named = chain(
+                (deletion.user for deletion in deletions), (upsertion.user for upsertion in upsertions)
+            )
             results = (ScramResult(user, code, text) for user in await turns.finish(count_in_steps(named)))
         make = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
         return AlterUserScramCredentialsResponse(
             results=await turns.collect(
-                make(user=each.user, error_code=each.error_code, error_message=each.error_message)
-                for each in results
+                make(user=result.user, error_code=result.error_code, error_message=result.error_message)
+                for result in results
             ),
         )
 

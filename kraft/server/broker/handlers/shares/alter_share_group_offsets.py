@@ -50,18 +50,18 @@ class AlterShareGroupOffsetsHandler:
         for asked in message.topics:
             topic = self._context.groups.topics.get(asked.topic_name)
             partitions = []
-            for each in asked.partitions:
-                index = each.partition_index
+            for partition in asked.partitions:
+                index = partition.partition_index
                 if topic is None or not 0 <= index < topic.partitions:
                     code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                     text = "The partition does not exist."
-                elif each.start_offset < UNSET:
+                elif partition.start_offset < UNSET:
                     code = ErrorCode.INVALID_REQUEST
                     text = "A start offset must be -1 or more."
                 else:
                     code = ErrorCode.NONE
                     text = ""
-                    offsets.setdefault(topic, {})[index] = each.start_offset
+                    offsets.setdefault(topic, {})[index] = partition.start_offset
                 partitions.append(_Partition(index, code, text or None))
                 yield
             topics.append(

@@ -31,7 +31,7 @@ class DeleteShareGroupOffsetsHandler:
             if not message.group_id:
                 return DeleteShareGroupOffsetsResponse(error_code=ErrorCode.INVALID_GROUP_ID)
             asked = await context.turns.collect(
-                (each.topic_name, context.groups.topics.get(each.topic_name)) for each in message.topics
+                (topic.topic_name, context.groups.topics.get(topic.topic_name)) for topic in message.topics
             )
             topic_ids = {topic.topic_id for _, topic in asked if topic is not None}
             deleted = await context.shares.groups.delete_offsets(message.group_id, topic_ids)

@@ -37,7 +37,7 @@ class DescribeShareGroupOffsetsHandler:
         self, request: Request, message: DescribeShareGroupOffsetsRequest
     ) -> DescribeShareGroupOffsetsResponse:
         asked = await self._context.turns.finish(_distinct(message.groups), request.connection)
-        groups = await process_each(asked, self._describe, request.connection, lambda each: each.group_id)
+        groups = await process_each(asked, self._describe, request.connection, lambda group: group.group_id)
         return DescribeShareGroupOffsetsResponse(groups=groups)
 
     async def _describe(self, asked: _Asked) -> _Group:
@@ -56,8 +56,8 @@ class DescribeShareGroupOffsetsHandler:
         groups = self._context.groups
         if asked.topics is not None:
             return await self._context.turns.collect(
-                (each.topic_name, groups.topics.get(each.topic_name), each.partitions)
-                for each in asked.topics
+                (asked_topic.topic_name, groups.topics.get(asked_topic.topic_name), asked_topic.partitions)
+                for asked_topic in asked.topics
             )
         stored = await groups.observe(asked.group_id, lambda shard, *_: shard.shares.stored(asked.group_id))
         return [

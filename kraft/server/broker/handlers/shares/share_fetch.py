@@ -169,7 +169,7 @@ class DelayedShareFetch(DelayedAcknowledge):
                 result = self._results.setdefault(key, ShareResult())
                 result.acquired, result.batches = found
                 result.size = sum(
-                    [each.size if isinstance(each, LogSlice) else len(each) for each in found[1]]
+                    [part.size if isinstance(part, LogSlice) else len(part) for part in found[1]]
                 )
                 self._context.traffic[key[0]].bytes_out += result.size
         return not allowance.is_untouched

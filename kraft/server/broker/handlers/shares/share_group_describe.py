@@ -50,7 +50,7 @@ class ShareGroupDescribeHandler:
             group_epoch=group.epoch,
             assignment_epoch=group.target_epoch,
             assignor_name=assignor.NAME,
-            members=await context.turns.collect(self._member(*each) for each in group.members),
+            members=await context.turns.collect(self._member(*member) for member in group.members),
             authorized_operations=operations,
         )
 

@@ -47,7 +47,8 @@ class ShareGroupHeartbeatHandler:
             assigned = by_topic(reply.assignment).items()
             response.assignment = _Assignment(
                 await self._context.turns.collect(
-                    _Assignment.TopicPartitions(UUID(bytes=topic_id), each) for topic_id, each in assigned
+                    _Assignment.TopicPartitions(UUID(bytes=topic_id), partitions)
+                    for topic_id, partitions in assigned
                 )
             )
         return response

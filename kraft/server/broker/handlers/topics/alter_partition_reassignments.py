@@ -34,10 +34,12 @@ class AlterPartitionReassignmentsHandler:
         context = self._context
         wanted = await context.turns.collect(
             Reassignment(
-                topic.name, each.partition_index, None if each.replicas is None else tuple(each.replicas)
+                topic.name,
+                partition.partition_index,
+                None if partition.replicas is None else tuple(partition.replicas),
             )
             for topic in message.topics
-            for each in topic.partitions
+            for partition in topic.partitions
         )
         command = AlterPartitionReassignments(tuple(wanted), message.allow_replication_factor_change)
         timeout = request_timeout(message.timeout_ms)
@@ -61,8 +63,8 @@ class AlterPartitionReassignmentsHandler:
     ) -> Steps[AlterPartitionReassignmentsResponse]:
         make = AlterPartitionReassignmentsResponse.ReassignableTopicResponse
         results = (
-            (each.topic, _Partition(each.partition, each.error_code, each.error_message))
-            for each in reply.partitions
+            (partition.topic, _Partition(partition.partition, partition.error_code, partition.error_message))
+            for partition in reply.partitions
         )
         return AlterPartitionReassignmentsResponse(
             allow_replication_factor_change=command.allow_replication_factor_change,

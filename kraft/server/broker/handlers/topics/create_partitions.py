@@ -71,7 +71,7 @@ def _new_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> Ste
     if topic.assignments is None:
         return NewPartitions(topic.name, topic.count)
     assignments = yield from collect(
-        ReplicaAssignment(-1, tuple(each.broker_ids)) for each in topic.assignments
+        ReplicaAssignment(-1, tuple(assignment.broker_ids)) for assignment in topic.assignments
     )
     return NewPartitions(topic.name, topic.count, tuple(assignments))
 

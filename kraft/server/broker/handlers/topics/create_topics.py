@@ -101,7 +101,8 @@ class CreateTopicsHandler:
 
 def _new_topic(topic: _AskedTopic) -> Steps[NewTopic]:
     assignments = yield from collect(
-        ReplicaAssignment(each.partition_index, tuple(each.broker_ids)) for each in topic.assignments
+        ReplicaAssignment(assignment.partition_index, tuple(assignment.broker_ids))
+        for assignment in topic.assignments
     )
     configs = yield from collect(ConfigEntry(config.name, config.value) for config in topic.configs)
     return NewTopic(

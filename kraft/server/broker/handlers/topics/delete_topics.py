@@ -46,7 +46,7 @@ class DeleteTopicsHandler:
             code = delete_topics_error(error.code, request.version)
             failed = chain(
                 (DeleteTopicResult(name, None, code, error.message) for name in command.names),
-                (DeleteTopicResult(None, each, code, error.message) for each in command.topic_ids),
+                (DeleteTopicResult(None, topic_id, code, error.message) for topic_id in command.topic_ids),
             )
             refused += await turns.collect(failed)
             reply = DeleteTopicsReply(())
@@ -81,13 +81,13 @@ def _command(
     names = []
     topic_ids = []
     refused = []
-    for each, count in asked.items():
-        if reason := _rejection_reason(each, count):
-            refused.append(DeleteTopicResult(*each, ErrorCode.INVALID_REQUEST, reason))
-        elif each.name is not None:
-            names.append(each.name)
-        elif each.topic_id is not None:
-            topic_ids.append(each.topic_id)
+    for named, count in asked.items():
+        if reason := _rejection_reason(named, count):
+            refused.append(DeleteTopicResult(*named, ErrorCode.INVALID_REQUEST, reason))
+        elif named.name is not None:
+            names.append(named.name)
+        elif named.topic_id is not None:
+            topic_ids.append(named.topic_id)
         yield
     return DeleteTopics(tuple(names), tuple(topic_ids), quota), refused
 

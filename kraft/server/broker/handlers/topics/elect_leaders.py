@@ -49,7 +49,7 @@ class ElectLeadersHandler:
         except KafkaError as error:
             code = error.code
             text = error.message or None
-            results = (ElectLeaderResult(*each, code, text) for each in partitions or ())
+            results = (ElectLeaderResult(*partition, code, text) for partition in partitions or ())
         topics = by_topic(ElectLeadersResponse.ReplicaElectionResult, map(_result, results))
         return ElectLeadersResponse(
             error_code=code, replica_election_results=await self._context.turns.finish(topics)

@@ -62,4 +62,4 @@ def _asked(
 ) -> Iterator[tuple[TopicImage | None, Sequence[int]]]:
     if topics is None:
         return image.topics.under(Trait.REASSIGNING)
-    return ((image.topics.get(each.name), each.partition_indexes) for each in topics)
+    return ((image.topics.get(topic.name), topic.partition_indexes) for topic in topics)

@@ -65,22 +65,22 @@ class AddPartitionsToTxnHandler:
         """Decide the transactions one after the other. They share one wait for the metadata."""
         turns = self._context.turns
         results = []
-        named = (name for each in message.transactions for name in _partitions(each))
+        named = (name for transaction in message.transactions for name in _partitions(transaction))
         await self._await_metadata(await turns.collect(named))
-        for each in message.transactions:
-            producer = TransactionOwner(each.producer_id, each.producer_epoch)
-            partitions = frozenset(await turns.collect(_partitions(each)))
-            command = AddPartitions(each.transactional_id, producer, partitions, TRANSACTION_V2)
-            decide = self._verify if each.verify_only else self._add
+        for transaction in message.transactions:
+            producer = TransactionOwner(transaction.producer_id, transaction.producer_epoch)
+            partitions = frozenset(await turns.collect(_partitions(transaction)))
+            command = AddPartitions(transaction.transactional_id, producer, partitions, TRANSACTION_V2)
+            decide = self._verify if transaction.verify_only else self._add
             codes = await decide(request, command, self._reasons(command))
-            results.append(_result(each, codes))
+            results.append(_result(transaction, codes))
             await asyncio.sleep(0)
         return AddPartitionsToTxnResponse(results_by_transaction=results)
 
     async def _await_metadata(self, partitions: Collection[PartitionName]) -> None:
         def knows_all(_: MetadataImage) -> bool:
             topics = self._context.replicas.topics
-            return all(topics.partition(*each) is not None for each in partitions)
+            return all(topics.partition(*partition) is not None for partition in partitions)
 
         # The producer may have learned of a new topic from a broker with newer metadata. Some clients abandon
         # the transaction when a partition is reported unknown.
@@ -109,7 +109,7 @@ class AddPartitionsToTxnHandler:
             return _refused(request, reasons, error)
 
     def _reasons(self, command: AddPartitions) -> _Codes:
-        return {each: self._partition_error(each) for each in command.partitions}
+        return {partition: self._partition_error(partition) for partition in command.partitions}
 
     def _partition_error(self, partition: PartitionName) -> ErrorCode:
         """NONE if a client may write to the partition.
@@ -125,7 +125,7 @@ class AddPartitionsToTxnHandler:
 
 
 def _not_attempted(reasons: _Codes) -> _Codes:
-    return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
+    return {partition: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for partition, reason in reasons.items()}
 
 
 def _refused(request: Request, partitions: Collection[PartitionName], error: KafkaError) -> _Codes:

@@ -30,9 +30,9 @@ class ListTransactionsHandler:
 
     async def __call__(self, request: Request, message: ListTransactionsRequest) -> ListTransactionsResponse:
         names = message.state_filters or ()
-        unknown = [each for each in names if each not in _BY_NAME]
+        unknown = [name for name in names if name not in _BY_NAME]
         wanted = ListFilter(
-            frozenset(_BY_NAME[each] for each in names if each in _BY_NAME),
+            frozenset(_BY_NAME[name] for name in names if name in _BY_NAME),
             frozenset(message.producer_id_filters or ()),
             message.duration_filter,
         )
@@ -45,9 +45,9 @@ class ListTransactionsHandler:
             if wanted.states or not names:
                 found = await self._context.transactions.coordinator.listing(wanted)
             if pattern:
-                steps = in_steps(matching(pattern, (each.transactional_id for each in found)))
+                steps = in_steps(matching(pattern, (transaction.transactional_id for transaction in found)))
                 matched = set(await self._context.turns.finish(steps, request.connection))
-                found = [each for each in found if each.transactional_id in matched]
+                found = [transaction for transaction in found if transaction.transactional_id in matched]
         except KafkaError as error:
             code = error.code
             found = []
@@ -59,12 +59,12 @@ class ListTransactionsHandler:
 
     def _listed(self, found: list[Listed]) -> Steps[list[ListTransactionsResponse.TransactionState]]:
         listed = []
-        for each in found:
+        for transaction in found:
             listed.append(
                 ListTransactionsResponse.TransactionState(
-                    transactional_id=each.transactional_id,
-                    producer_id=each.producer_id,
-                    transaction_state=each.status.title,
+                    transactional_id=transaction.transactional_id,
+                    producer_id=transaction.producer_id,
+                    transaction_state=transaction.status.title,
                 )
             )
             yield

@@ -78,7 +78,7 @@ class TxnOffsetCommitHandler:
             tells_missing_group=offset_commit_has_topic_ids(request.version),
         )
         await self._verify(request, message, producer)
-        if not are_same((each.topic for each in offsets), known, self._context.replicas.topics):
+        if not are_same((offset.topic for offset in offsets), known, self._context.replicas.topics):
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)  # the retry reports which topics are gone
         # No await since the verification, so the offsets are written before any marker.
         codes: tuple[ErrorCode, ...] = await self._context.groups.submit(

@@ -26,7 +26,7 @@ class WriteTxnMarkersHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
-        markers = [_marker(each) for each in message.markers]
+        markers = [_marker(marker) for marker in message.markers]
         if any(_lacks_producer(marker) for marker in markers):
             # Kafka also fails the whole request for such a marker.
             all_codes = [[ErrorCode.UNKNOWN_SERVER_ERROR] * len(marker.partitions) for marker in markers]
