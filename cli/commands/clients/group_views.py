@@ -143,7 +143,12 @@ def lag_time_cell(group: GroupDetails) -> Styled:
 
 def note_cell(marked: GroupDetails | PartitionLag) -> Styled | None:
     """The marks of a group or of a partition; red if it is stuck."""
-    style = "bold red" if marked.stuck else "yellow" if marked.deleted or marked.beyond_end else "dim"
+    if marked.stuck:
+        style = "bold red"
+    elif marked.deleted or marked.beyond_end:
+        style = "yellow"
+    else:
+        style = "dim"
     return Styled(marked.note, style) if marked.note else None
 
 

@@ -98,7 +98,12 @@ def health_label(overview: ClusterOverview) -> Styled:
 
 def node_state_cell(node: NodeOverview, usual: str = "") -> Styled:
     """A node's state with its marks. `usual` is the style of a node that is up and has no mark."""
-    style = "bold red" if node.state != "up" or node.full_disks else "yellow" if node.drain else usual
+    if node.state != "up" or node.full_disks:
+        style = "bold red"
+    elif node.drain:
+        style = "yellow"
+    else:
+        style = usual
     return Styled(node_state_text(node), style)
 
 

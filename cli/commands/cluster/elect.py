@@ -78,7 +78,11 @@ async def elect(
 def _table(plan: ElectionPlan, is_done: bool) -> Table:
     rows: list[list[Cell]] = []
     for election in plan.elections:
-        state = Styled(election.obstacle, "red") if election.obstacle else "elected" if is_done else "ready"
+        state: Cell
+        if election.obstacle:
+            state = Styled(election.obstacle, "red")
+        else:
+            state = "elected" if is_done else "ready"
         leaders = [None if leader < 0 else leader for leader in (election.before, election.after)]
         rows.append([election.topic, election.partition, *leaders, state])
     empty = f"Every partition has {'a' if plan.unclean else 'its preferred'} leader."

@@ -300,7 +300,9 @@ def _action(topic: TopicCopy) -> str:
         return f"create, replication factor {topic.create.replication_factor}"
     if topic.promoted and not topic.resumes:
         return "continue after the promotion"
-    return ("continue" if topic.resumes else "append") if topic.offsets else "nothing to copy"
+    if not topic.offsets:
+        return "nothing to copy"
+    return "continue" if topic.resumes else "append"
 
 
 def _preview(plan: CopyPlan) -> Iterator[Block]:

@@ -60,7 +60,12 @@ def _date_with_year_last(*formats: str) -> _Type:
     def iso_text(cell: str) -> str | None:
         if not (found := _YEAR_LAST.fullmatch(cell)):
             return None
-        time = " %I:%M" if found["half"] else " %H:%M" if found["time"] else ""
+        if found["half"]:
+            time = " %I:%M"
+        elif found["time"]:
+            time = " %H:%M"
+        else:
+            time = ""
         time += (":%S" if found["seconds"] else "") + (" %p" if found["half"] else "")
         for pattern in formats:
             with suppress(ValueError):

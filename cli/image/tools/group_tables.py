@@ -49,7 +49,12 @@ async def describe(target: Target, names: Sequence[str], options: argparse.Names
             print(f"\nWarning: Consumer group '{name}' is rebalancing.", file=sys.stderr)
         for gap in group.gaps:
             print(f"\nWarning: {gap}.", file=sys.stderr)
-        show = _members if options.members else _offsets if options.state is None else _state
+        if options.members:
+            show = _members
+        elif options.state is None:
+            show = _offsets
+        else:
+            show = _state
         if text := await show(target, group, is_verbose=bool(options.verbose)):
             print(f"\n{text}")
 

@@ -51,7 +51,12 @@ def lag_columns(traffic: TrafficSeries) -> list[Column[GroupDetails]]:
 
 def _mark(group: GroupDetails) -> Cell:
     """One word for a list; the group's own view has the whole note."""
-    word = "stuck" if group.stuck else "missed" if group.deleted else "ahead"
+    if group.stuck:
+        word = "stuck"
+    elif group.deleted:
+        word = "missed"
+    else:
+        word = "ahead"
     note = note_cell(group)
     return note._replace(text=word) if note else ""
 

@@ -24,7 +24,12 @@ _ROW_TEXT: Final = 500
 
 
 def _brief(value: DecodedValue) -> Styled:
-    style = "red" if value.problem else "dim" if value.format in ("null", "binary") else ""
+    if value.problem:
+        style = "red"
+    elif value.format in ("null", "binary"):
+        style = "dim"
+    else:
+        style = ""
     return Styled(RecordLayout(None).value(value), style)
 
 

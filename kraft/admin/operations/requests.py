@@ -300,7 +300,12 @@ async def _connect(target: Target, broker_id: int, key: ApiKey) -> Connection:
     Changes have their own connections, because a broker responds in order and a change may take long.
     So do fetches, which may wait for a quota or for remote storage.
     """
-    purpose = "records" if key is ApiKey.FETCH else "reads" if _is_read(key) else "changes"
+    if key is ApiKey.FETCH:
+        purpose = "records"
+    elif _is_read(key):
+        purpose = "reads"
+    else:
+        purpose = "changes"
     with translated():
         try:
             if broker_id not in target.cluster.brokers:

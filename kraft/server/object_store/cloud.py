@@ -150,5 +150,11 @@ class CloudStore:
         if verb == "read" and failure.is_lasting_refusal:
             raise UnreadableObjectError(f"cannot read {name} in {self.url}: {failure.cause(self._endpoint)}")
         is_refused = failure.is_lasting_refusal or failure.is_unsupported
-        kind = _PastEndError if failure.is_past_end else RefusedError if is_refused else BucketError
+        kind: type[Exception]
+        if failure.is_past_end:
+            kind = _PastEndError
+        elif is_refused:
+            kind = RefusedError
+        else:
+            kind = BucketError
         raise kind(f"cannot {verb} {self.url}: {failure.cause(self._endpoint)}")

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Literal
 
 from msgspec.structs import replace
 
@@ -67,12 +68,19 @@ class Inspection:
         name = choose_catalog(store.url, names, at_ms=choice.at_ms, number=choice.number)
         catalog = await _read(store, str(name))
         topics = await asyncio.to_thread(_topics, catalog)
+        secrets: Literal["none", "encrypted", "left out"]
+        if catalog.secrets is None:
+            secrets = "none"
+        elif catalog.secrets:
+            secrets = "encrypted"
+        else:
+            secrets = "left out"
         return PointContent(
             store.url,
             _point(name),
             str(name),
             catalog.cluster_id,
-            "none" if catalog.secrets is None else "encrypted" if catalog.secrets else "left out",
+            secrets,
             catalog.origins,
             tuple(topics),
             newer=await find_newer_data(store, sorted(set(names)), catalog),

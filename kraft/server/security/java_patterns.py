@@ -53,7 +53,11 @@ class Substitution(NamedTuple):
 
 def in_case(text: str, case: str) -> str:
     """Apply a rule's last letter: `L`, `U` or nothing."""
-    return text.lower() if case == "L" else text.upper() if case == "U" else text
+    if case == "L":
+        return text.lower()
+    if case == "U":
+        return text.upper()
+    return text
 
 
 def compile_java(pattern: str) -> re.Pattern[str]:

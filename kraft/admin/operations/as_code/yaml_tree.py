@@ -36,7 +36,9 @@ class Node(msgspec.Struct, frozen=True):
 
     def items(self) -> list[Node]:
         """The items of a list. Any other value counts as a list of one."""
-        return self.value if isinstance(self.value, list) else [] if self.value is None else [self]
+        if isinstance(self.value, list):
+            return self.value
+        return [] if self.value is None else [self]
 
     def texts(self, what: str) -> list[str]:
         """The scalars of a list, or the single scalar."""

@@ -182,7 +182,12 @@ class RequestMemory:
         return True
 
     def _need(self, receiver: Receiver, size: int) -> _Need:
-        quarters = 4 if size <= LARGE else 3 if size <= HUGE else 2
+        if size <= LARGE:
+            quarters = 4
+        elif size <= HUGE:
+            quarters = 3
+        else:
+            quarters = 2
         return _Need(receiver.client, quarters, receiver in self._taken)
 
     def _must_queue(self, receiver: Receiver, need: _Need) -> bool:
