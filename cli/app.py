@@ -171,7 +171,14 @@ def run(
     flags = {key: (flag, given[flag]) for flag, key in KEYS.items()}
     start = StartFlags(init, join, secure, host, port)
     options = RunOptions(
-        config, flags, tuple(set_ or ()), log_format.value, ready_fd, parent_pid, start, processes
+        config=config,
+        flags=flags,
+        assignments=tuple(set_ or ()),
+        log_format=log_format.value,
+        ready_fd=ready_fd,
+        parent_pid=parent_pid,
+        start=start,
+        processes=processes,
     )
     raise typer.Exit(run_node(options))
 
@@ -350,15 +357,15 @@ def dev(
     from cli.dev import DevOptions, run_dev
 
     options = DevOptions(
-        controllers,
-        brokers,
-        data_dir,
-        port,
-        tuple(set_ or ()),
-        secure,
-        registry_port,
-        rest_port,
-        container_host,
+        controllers=controllers,
+        brokers=brokers,
+        data_dir=data_dir,
+        port=port,
+        assignments=tuple(set_ or ()),
+        secure=secure,
+        registry_port=registry_port,
+        rest_port=rest_port,
+        container_host=container_host,
         files=tuple(apply or ()),
         command=tuple(command or ()),
         take_over=take_over,

@@ -52,14 +52,14 @@ def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
     )
     start = StartFlags("--init" in given, given.get("--join"), "--secure" in given, given.get("--host"), port)
     return RunOptions(
-        config,
-        flags,
-        tuple(assignments),
-        log_format,
-        ready_fd,
-        parent_pid,
-        start,
-        given.get("--processes", "1"),
+        config=config,
+        flags=flags,
+        assignments=tuple(assignments),
+        log_format=log_format,
+        ready_fd=ready_fd,
+        parent_pid=parent_pid,
+        start=start,
+        processes=given.get("--processes", "1"),
     )
 
 

@@ -328,13 +328,13 @@ async def _report(
 def _shown(stored: ContextFile, name: str) -> ShownContext:
     context = stored.named(name)
     return ShownContext(
-        name,
-        context.address,
-        name == stored.current,
-        context.protected,
-        context.colour,
-        context.cluster_id,
-        without_secrets(context.settings),
+        name=name,
+        address=context.address,
+        current=name == stored.current,
+        protected=context.protected,
+        colour=context.colour,
+        cluster_id=context.cluster_id,
+        settings=without_secrets(context.settings),
     )
 
 

@@ -110,18 +110,18 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     if users and not bitnami.sasl_listeners(given) and text_of(given, "process.roles") != "controller":
         warnings.append(f"{bitnami.USERS}: no listener has SASL, so clients do not log in.")
     return ContainerNode(
-        msgspec.structs.replace(
+        start=msgspec.structs.replace(
             start,
             flags=StartFlags(init=is_member),
             given=java.without_reporters(given if has_cluster else membership.without_zookeeper(given)),
             machine=machine,
         ),
-        users,
-        zookeeper if is_alone else "",
-        not any(text_of(given, key) for key in ("listeners", "advertised.listeners")),
-        tuple(warnings),
-        text_of(given, "zookeeper.set.acl").lower() == "true",
-        java.monitoring_options(environment, given),
+        users=users,
+        zookeeper=zookeeper if is_alone else "",
+        has_default_listener=not any(text_of(given, key) for key in ("listeners", "advertised.listeners")),
+        warnings=tuple(warnings),
+        is_zookeeper_guarded=text_of(given, "zookeeper.set.acl").lower() == "true",
+        monitoring=java.monitoring_options(environment, given),
     )
 
 

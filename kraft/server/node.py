@@ -419,7 +419,15 @@ class Node:
         config = self._config
         client = cache(partial(self._controller_client, stack, member, broker))
         phases = Phases(self._started, self._stopping)
-        readiness = Readiness(config.node_id, member, broker, client, phases, self._tls, self._further)
+        readiness = Readiness(
+            node_id=config.node_id,
+            member=member,
+            broker=broker,
+            controller=client,
+            phases=phases,
+            tls=self._tls,
+            further=self._further,
+        )
         server.routes.add("GET", "/ready", readiness.respond, PROBES)
         if config.process.notify_socket:
             self._spawn(stack, readiness.tell_systemd(config.process.notify_socket))
@@ -429,7 +437,14 @@ class Node:
             cluster_id = self._identity.cluster_id
             clients = AdminClients(
                 ControllerParts(
-                    config, cluster_id, member, client(), self._tls, audit, self._clock, self._fail
+                    config=config,
+                    cluster_id=cluster_id,
+                    member=member,
+                    controller=client(),
+                    tls=self._tls,
+                    audit=audit,
+                    clock=self._clock,
+                    on_failure=self._fail,
                 )
             )
             self._spawn(stack, clients.run())
@@ -492,13 +507,36 @@ class Node:
         else:
             control = broker.context.rights.control
         is_current = partial(self._has_current_metadata, member, broker)
-        may = operators_permissions(config, authenticator, self._tls, image, is_current, control, self._clock)
+        may = operators_permissions(
+            config=config,
+            authenticator=authenticator,
+            tls=self._tls,
+            image=image,
+            is_current=is_current,
+            control=control,
+            clock=self._clock,
+        )
         add_health_route(server.routes, config, broker, self._tls, self._further)
         add_status_routes(
-            server.routes, may.status, config.node_id, cluster_id, member, broker, watch, self._further
+            routes=server.routes,
+            permission=may.status,
+            node_id=config.node_id,
+            cluster_id=cluster_id,
+            member=member,
+            broker=broker,
+            watch=watch,
+            further=self._further,
         )
         add_metrics_route(
-            server.routes, may.metrics, config, cluster_id, member, broker, watch, self._tls, control.audit
+            routes=server.routes,
+            permission=may.metrics,
+            config=config,
+            cluster_id=cluster_id,
+            member=member,
+            broker=broker,
+            watch=watch,
+            tls=self._tls,
+            audit=control.audit,
         )
         admit_kafka = self._add_operators(stack, server, member, broker, control.audit)
         if config.settings["console.enable"]:
@@ -536,7 +574,13 @@ class Node:
         image = partial(_newest_image, None, broker)
         metadata = KnownMetadata(image, partial(self._has_current_metadata, None, broker))
         return HttpCallers(
-            self._config, authenticator, control, metadata, self._tls, self._clock, lambda: broker.has_started
+            config=self._config,
+            authenticator=authenticator,
+            control=control,
+            metadata=metadata,
+            tls=self._tls,
+            clock=self._clock,
+            has_started=lambda: broker.has_started,
         )
 
     def _has_current_metadata(self, member: QuorumMember | None, broker: BrokerServer | None) -> bool:
@@ -580,14 +624,14 @@ class Node:
             name_rules=name_rules(self._storage, config.metadata_dir),
         )
         member = QuorumMember(
-            setup,
-            controller,
-            self._storage,
-            self._clock,
-            self._rng,
-            self._peer,
-            self._fail,
-            self._format_marker.note,
+            setup=setup,
+            controller=controller,
+            storage=self._storage,
+            clock=self._clock,
+            rng=self._rng,
+            make_peer=self._peer,
+            on_failure=self._fail,
+            mark_format=self._format_marker.note,
         )
         keep_private(config.metadata_dir, LOG_DIRECTORY)  # the log has passwords and SCRAM keys
         return member
@@ -611,8 +655,8 @@ class Node:
             config.network.published_port,
         )
         broker = BrokerServer(
-            identity,
-            BrokerConfiguration(
+            identity=identity,
+            configuration=BrokerConfiguration(
                 config.node_id,
                 config.static,
                 self._tls,
@@ -620,7 +664,7 @@ class Node:
                 config.secrets,
                 _authority_reader(config),
             ),
-            partial(
+            open_directories=partial(
                 LogDirectories,
                 self._storage,
                 config.log_dirs,
@@ -631,15 +675,15 @@ class Node:
                 may_go_offline=self._identity.may_go_offline,
                 expiry=self._clock_check.expiry,
             ),
-            self._clock,
-            BrokerNetwork(
+            clock=self._clock,
+            network=BrokerNetwork(
                 self._peer,
                 self._controllers(controllers),
                 clients,
                 make_broker_peer=partial(self._peer, is_between_brokers=True),
             ),
-            self._fail,
-            self._format_marker.note,
+            on_failure=self._fail,
+            mark_format=self._format_marker.note,
         )
         stack.push_async_callback(broker.controller_links.close)
         return broker

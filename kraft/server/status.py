@@ -131,7 +131,15 @@ def add_metrics_route(
     def build() -> Handler:
         from kraft.server.metrics.exporter import Exporter
 
-        return Exporter(config, cluster_id, member, broker, watch, tls, audit)
+        return Exporter(
+            config=config,
+            cluster_id=cluster_id,
+            member=member,
+            broker=broker,
+            watch=watch,
+            tls=tls,
+            audit=audit,
+        )
 
     exporter = Late("kraft.server.metrics.exporter", build)
 

@@ -85,13 +85,13 @@ def _shown(step: Step, doomed: Mapping[str, TopicDeletionPlan]) -> ShownChange:
     resource = step.resource
     topic = doomed.get(resource.name) if resource.kind is Kind.TOPIC else None
     return ShownChange(
-        step.action,
-        resource.kind,
-        resource.name,
-        tuple(value.redacted() for value in step.values),
-        None if resource.place == NOWHERE else str(resource.place),
-        None if topic is None else topic.records,
-        topic is not None and topic.records_at_most,
+        action=step.action,
+        kind=resource.kind,
+        name=resource.name,
+        values=tuple(value.redacted() for value in step.values),
+        source=None if resource.place == NOWHERE else str(resource.place),
+        records=None if topic is None else topic.records,
+        records_at_most=topic is not None and topic.records_at_most,
     )
 
 

@@ -167,7 +167,15 @@ async def copy(
         return await _translate(session, receiver, _by_destination(query, topics or [], pattern), translate)
     ids = None if all_groups or (follow and cluster and not groups) else tuple(groups or ())
     compression = _compression(codec, cluster_config, receiver)
-    choices = CopyOptions(ids, replicas, append, not plain, skip, compression, follow)
+    choices = CopyOptions(
+        groups=ids,
+        replication_factor=replicas,
+        append=append,
+        transactions=not plain,
+        skip_undecodable=skip,
+        compression=compression,
+        follow=follow,
+    )
     return await _copy(session, receiver, query, topics, pattern, choices)
 
 

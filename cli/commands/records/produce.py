@@ -219,7 +219,15 @@ async def produce(
         _note_text_columns(session, csv)
         return
     repartition |= bool(partitioner)
-    maker = DraftMaker(form, flags, split_at, key_path, repartition, sink.warn, sink.encoded)
+    maker = DraftMaker(
+        format=form,
+        flags=flags,
+        key_separator=split_at,
+        key_field=key_path,
+        repartition=repartition,
+        on_doubt=sink.warn,
+        encoded=sink.encoded,
+    )
     drafts = [flags] if tombstone else [maker.of_value(os.fsencode(value)) for value in values or ()]
     if any(draft.value is None for draft in drafts):
         sink.allow_tombstones(f"keys of {topic}" if key is None else f"key {key!r} of {topic}")

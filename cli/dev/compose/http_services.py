@@ -93,16 +93,16 @@ def read_http_service(known: KnownService) -> HttpService:
     version = major_version(service.image)
     logs_in = variable("CLIENT_SECURITY_PROTOCOL", "SECURITY_PROTOCOL").upper().startswith("SASL")
     return HttpService(
-        service.name,
-        known.kind,
-        variable(*_CLUSTER),
-        next(iter(published), 0),
-        obstacle,
-        variable(*_COMPATIBILITY),
-        variable("ACCESS_CONTROL_ALLOW_ORIGIN"),
-        _user_in(variable("CLIENT_SASL_JAAS_CONFIG", "SASL_JAAS_CONFIG")) if logs_in else "",
-        logins,
-        next(iter(plain_ports), 0),
+        name=service.name,
+        kind=known.kind,
+        cluster_address=variable(*_CLUSTER),
+        published=next(iter(published), 0),
+        obstacle=obstacle,
+        compatibility=variable(*_COMPATIBILITY),
+        origins=variable("ACCESS_CONTROL_ALLOW_ORIGIN"),
+        user=_user_in(variable("CLIENT_SASL_JAAS_CONFIG", "SASL_JAAS_CONFIG")) if logs_in else "",
+        logins=logins,
+        port=next(iter(plain_ports), 0),
         returns_id_only=version is not None and version < _FIRST_WITH_WHOLE_VERSIONS,
     )
 

@@ -86,6 +86,14 @@ async def lacks_on_topic(target: Target, topic: str, operation: AclOperation) ->
 
 async def has_acls(target: Target) -> bool:
     """Whether a broker has an authorizer. Raises OperationError."""
-    request = DescribeAclsRequest(ResourceType.TOPIC, MADE_UP, PatternType.LITERAL, None, None, ANY, ANY)
+    request = DescribeAclsRequest(
+        resource_type_filter=ResourceType.TOPIC,
+        resource_name_filter=MADE_UP,
+        pattern_type_filter=PatternType.LITERAL,
+        principal_filter=None,
+        host_filter=None,
+        operation=ANY,
+        permission_type=ANY,
+    )
     got = await ask_any(target, ApiKey.DESCRIBE_ACLS, request, DescribeAclsResponse)
     return got.error_code != ErrorCode.SECURITY_DISABLED

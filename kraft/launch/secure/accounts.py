@@ -26,7 +26,13 @@ def allow(user: str, operation: AclOperation, resource_type: ResourceType, prefi
     """The ACL that allows an operation on the resources whose names begin with `prefix`."""
     pattern = PatternType.PREFIXED if prefix else PatternType.LITERAL
     return Acl(
-        resource_type, prefix or WILDCARD, pattern, f"User:{user}", WILDCARD, operation, Permission.ALLOW
+        resource_type=resource_type,
+        resource_name=prefix or WILDCARD,
+        pattern_type=pattern,
+        principal=f"User:{user}",
+        host=WILDCARD,
+        operation=operation,
+        permission=Permission.ALLOW,
     )
 
 
@@ -59,7 +65,15 @@ async def read_accounts(client: ClusterClient, broker: int) -> Accounts:
     """The accounts that one broker knows."""
     request = DescribeUserScramCredentialsRequest(users=None)
     users = await client.call(broker, ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, request)
-    every_acl = DescribeAclsRequest(ANY, None, ANY, None, None, ANY, ANY)
+    every_acl = DescribeAclsRequest(
+        resource_type_filter=ANY,
+        resource_name_filter=None,
+        pattern_type_filter=ANY,
+        principal_filter=None,
+        host_filter=None,
+        operation=ANY,
+        permission_type=ANY,
+    )
     acls = await client.call(broker, ApiKey.DESCRIBE_ACLS, every_acl)
     _check([users, acls])
     return Accounts(
@@ -74,13 +88,13 @@ async def read_accounts(client: ClusterClient, broker: int) -> Accounts:
 
 def _acl(resource: Any, entry: Any) -> Acl:
     return Acl(
-        ResourceType(resource.resource_type),
-        resource.resource_name,
-        PatternType(resource.pattern_type),
-        entry.principal,
-        entry.host,
-        AclOperation(entry.operation),
-        Permission(entry.permission_type),
+        resource_type=ResourceType(resource.resource_type),
+        resource_name=resource.resource_name,
+        pattern_type=PatternType(resource.pattern_type),
+        principal=entry.principal,
+        host=entry.host,
+        operation=AclOperation(entry.operation),
+        permission=Permission(entry.permission_type),
     )
 
 

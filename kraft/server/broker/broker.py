@@ -149,13 +149,13 @@ def _replication(
             base.controller, base.broker_links.peer, clock, settings, base.on_failure, base.directories.waits
         ),
         fetch_server=FetchServer(
-            replicas,
-            clock,
-            clock.wall_ms(),
-            base.on_failure,
-            base.broker_links.check_registered,
-            replicas.note_presence,
-            settings.wait,
+            replicas=replicas,
+            clock=clock,
+            first_session_id=clock.wall_ms(),
+            on_storage_failure=base.on_failure,
+            check_registered=base.broker_links.check_registered,
+            on_presence=replicas.note_presence,
+            usual_wait=settings.wait,
         ),
         copy_server=CopyServer(replicas, base.on_failure),
         changes=ReplicaChanges(replicas, clock, publish, on_roles_changed),
@@ -182,37 +182,37 @@ def _maintenance(
 ) -> _Maintenance:
     configuration = base.configuration
     durability = Durability(
-        base.replicas,
-        base.directories,
-        base.clock,
-        syncs,
-        DurabilitySettings(
+        replicas=base.replicas,
+        directories=base.directories,
+        clock=base.clock,
+        syncs=syncs,
+        settings=DurabilitySettings(
             high_watermarks=configuration.seconds("replica.high.watermark.checkpoint.interval.ms"),
             recovery_points=configuration.seconds("log.flush.offset.checkpoint.interval.ms"),
             retention=configuration.seconds("log.retention.check.interval.ms"),
             producers=configuration.seconds("producer.id.expiration.check.interval.ms"),
         ),
-        find_spared,
-        bucket.retain,
-        base.on_failure,
+        find_spared=find_spared,
+        retain_tiered=bucket.retain,
+        on_failure=base.on_failure,
     )
     cleaner = LogCleaner(
-        base.replicas,
-        base.directories,
-        base.clock,
-        CleanerSettings.following(configuration, lambda: base.metadata.image),
-        durability.syncs.sync,
-        iceberg.needed_from,
-        base.on_failure,
+        replicas=base.replicas,
+        directories=base.directories,
+        clock=base.clock,
+        settings=CleanerSettings.following(configuration, lambda: base.metadata.image),
+        sync=durability.syncs.sync,
+        needed_from=iceberg.needed_from,
+        on_failure=base.on_failure,
     )
     scrubber = LogScrubber(
-        base.replicas,
-        base.metadata,
-        base.broker_links.peer,
-        base.clock,
-        ScrubberSettings.of(configuration),
-        cleaner.retry,
-        base.on_failure,
+        replicas=base.replicas,
+        metadata=base.metadata,
+        peer_of=base.broker_links.peer,
+        clock=base.clock,
+        settings=ScrubberSettings.of(configuration),
+        on_repaired=cleaner.retry,
+        on_failure=base.on_failure,
     )
     return _Maintenance(
         durability, cleaner, scrubber, _log_moves(base), EarlyWriteBack(base.directories, syncs)
@@ -279,23 +279,23 @@ def _liveness(
     )
     settings = heartbeat_settings(configuration.seconds("broker.heartbeat.interval.ms"), session_timeout)
     isolation = Isolation(
-        node_id,
-        isolation_timeout(configuration),
-        base.controller,
-        replication.fetch_server,
-        base.metadata,
-        base.broker_links.peer,
-        base.clock.monotonic,
+        local_id=node_id,
+        timeout=isolation_timeout(configuration),
+        controller=base.controller,
+        fetches=replication.fetch_server,
+        metadata=base.metadata,
+        peer_of=base.broker_links.peer,
+        monotonic=base.clock.monotonic,
     )
     lease = CoordinatorLease(isolation_timeout(configuration), isolation, lambda: base.replicas.image_offset)
     lifecycle = BrokerLifecycle(
-        node_id,
-        base.controller,
-        settings,
-        sources,
-        base.replicas.leaderless,
-        base.directories.expiry,
-        lease.note_reply,
+        broker_id=node_id,
+        controller=base.controller,
+        settings=settings,
+        sources=sources,
+        leaderless=base.replicas.leaderless,
+        clock=base.directories.expiry,
+        on_reply=lease.note_reply,
     )
     contact = ContactWatch(base, isolation, lifecycle, roles_changed)
     return _Liveness(lifecycle, isolation, lease, contact, full_disks)
@@ -340,22 +340,30 @@ def _coordination(
     propagation = Propagation(base)
     topics = InternalTopics(base.configuration, base.metadata, base.controller, propagation)
     context = TransactionContext(
-        node_id,
-        base.configuration,
-        base.clock,
-        base.metadata,
-        base.replicas,
-        base.broker_links,
-        base.controller,
-        topics,
-        producer_ids,
-        groups,
-        base.on_failure,
-        lease.has_lapsed,
-        lambda: expiry.is_held,
+        node_id=node_id,
+        configuration=base.configuration,
+        clock=base.clock,
+        metadata=base.metadata,
+        replicas=base.replicas,
+        broker_links=base.broker_links,
+        controller=base.controller,
+        internal_topics=topics,
+        producer_ids=producer_ids,
+        offsets=groups,
+        on_failure=base.on_failure,
+        is_isolated=lease.has_lapsed,
+        is_date_held=lambda: expiry.is_held,
     )
     growth = InternalTopicGrowth(node_id, base.configuration, base.metadata, base.controller)
-    return _Coordination(groups, Transactions(context), producer_ids, growth, topics, propagation, lease)
+    return _Coordination(
+        groups=groups,
+        transactions=Transactions(context),
+        producer_ids=producer_ids,
+        growth=growth,
+        internal_topics=topics,
+        propagation=propagation,
+        lease=lease,
+    )
 
 
 def _shares(

@@ -72,13 +72,15 @@ class ClientService(Part):
             versions = partial(api_versions, context)
             logins = Logins(security.authenticator, self.dispatcher.dispatch, versions, clock, audit)
         self.listeners = Listeners(
-            self.dispatcher.dispatch,
-            connection_limits(configuration),
-            ConfiguredQuotas(configuration, lambda: context.metadata.image),
-            clock.monotonic,
-            context.quotas.connection_rates.admits,
-            ListenerSecurity(security.protocols, configuration.tls, audit, logins),
-            None if security.published_port is None else partial(self._listener_of, security.published_port),
+            dispatch=self.dispatcher.dispatch,
+            limits=connection_limits(configuration),
+            quota=ConfiguredQuotas(configuration, lambda: context.metadata.image),
+            now=clock.monotonic,
+            within_rate=context.quotas.connection_rates.admits,
+            security=ListenerSecurity(security.protocols, configuration.tls, audit, logins),
+            listener_of=None
+            if security.published_port is None
+            else partial(self._listener_of, security.published_port),
         )
         context.load.memory_waits = self.listeners.memory_waits
 

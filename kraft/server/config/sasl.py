@@ -165,16 +165,16 @@ class _ListenerKeys:
                     f"the network. Give listener {self._listener} the protocol SASL_SSL",
                 )
         return ListenerSasl(
-            {
+            mechanisms={
                 mechanism: max(0, self.number("connections.max.reauth.ms", mechanism))
                 for mechanism in mechanisms
             },
-            self._plain_users() if PLAIN in mechanisms else {},
-            self._oauth() if OAUTHBEARER in mechanisms and not is_unsigned else None,
-            self.number("sasl.server.max.receive.size"),
-            self.number("sasl.server.login.timeout.ms") / 1000,
-            kerberos,
-            self._unsigned_tokens(is_local=is_local) if is_unsigned else None,
+            plain_users=self._plain_users() if PLAIN in mechanisms else {},
+            oauth=self._oauth() if OAUTHBEARER in mechanisms and not is_unsigned else None,
+            max_frame=self.number("sasl.server.max.receive.size"),
+            timeout=self.number("sasl.server.login.timeout.ms") / 1000,
+            kerberos=kerberos,
+            unsigned=self._unsigned_tokens(is_local=is_local) if is_unsigned else None,
         )
 
     def for_http(self, *, is_alone: bool) -> ListenerSasl:
@@ -313,13 +313,13 @@ class _ListenerKeys:
         self._required(audience, "tokens for other services would be accepted")
         return OAuthConfig(
             KeySource(
-                self._keys_url(),
-                seconds("refresh.ms"),
-                seconds("retry.backoff.ms"),
-                seconds("retry.backoff.max.ms"),
-                options.get("ssl.truststore.location", ""),
-                Secret(options.get("ssl.truststore.password", "")),
-                options.get("ssl.truststore.certificates", ""),
+                url=self._keys_url(),
+                refresh=seconds("refresh.ms"),
+                backoff=seconds("retry.backoff.ms"),
+                max_backoff=seconds("retry.backoff.max.ms"),
+                trust_store=options.get("ssl.truststore.location", ""),
+                trust_password=Secret(options.get("ssl.truststore.password", "")),
+                trusted_certificates=options.get("ssl.truststore.certificates", ""),
             ),
             self._required("sasl.oauthbearer.expected.issuer", "tokens of other issuers would be accepted"),
             self._items(audience, OAUTHBEARER),

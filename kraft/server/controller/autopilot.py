@@ -121,7 +121,15 @@ class Autopilot:
         return memory
 
     def _new_rounds(self, memory: AutopilotMemory, census: Census) -> Rounds:
-        return Rounds(self._service, self._voters, self._config, self._clock, self.begun, memory, census)
+        return Rounds(
+            service=self._service,
+            voters=self._voters,
+            config=self._config,
+            clock=self._clock,
+            begun=self.begun,
+            memory=memory,
+            census=census,
+        )
 
     def _sizes_reported(self, link: Link, value: Any) -> CallResult:
         if not self._service.active:

@@ -176,14 +176,14 @@ class Rounds:
         roster = self._voters.roster()
         settings = AutopilotSettings.of(image, self._config.static)
         return Situation(
-            View(self._config, image),
-            settings,
-            memory.standing(roster, settings, now),
-            dict(self.sizes),
-            {broker_id: service.disks(broker_id) for broker_id in image.brokers},
-            roster,
-            memory.departures,
-            memory.freeing(now),
+            view=View(self._config, image),
+            settings=settings,
+            standing=memory.standing(roster, settings, now),
+            sizes=dict(self.sizes),
+            disks={broker_id: service.disks(broker_id) for broker_id in image.brokers},
+            roster=roster,
+            departures=memory.departures,
+            freeing=memory.freeing(now),
         )
 
     async def _finish[T](self, steps: Steps[T]) -> T:

@@ -83,7 +83,16 @@ class HttpApi:
             admitted(request, cancels=route.polls),
             ExitStack() as held,
         ):
-            call = RestCall(request, path, caller, self._callers, client, context, self._budget.memory, held)
+            call = RestCall(
+                request=request,
+                path=path,
+                caller=caller,
+                callers=self._callers,
+                client=client,
+                context=context,
+                memory=self._budget.memory,
+                held=held,
+            )
             end = asyncio.get_running_loop().create_future()
             if not route.polls:
                 self._awaited.add(end)

@@ -76,13 +76,13 @@ class Inspection:
         else:
             secrets = "left out"
         return PointContent(
-            store.url,
-            _point(name),
-            str(name),
-            catalog.cluster_id,
-            secrets,
-            catalog.origins,
-            tuple(topics),
+            url=store.url,
+            restore_point=_point(name),
+            catalog=str(name),
+            cluster_id=catalog.cluster_id,
+            secrets=secrets,
+            origins=catalog.origins,
+            topics=tuple(topics),
             newer=await find_newer_data(store, sorted(set(names)), catalog),
         )
 
@@ -162,4 +162,12 @@ def _topic(topic: CatalogTopic, table_size: int) -> PointTopic:
     records = sum(log.end_offset - log.start_offset for log in logs)
     size = sum(log.size for log in logs)
     is_left_out = topic.left_out_ends is not None
-    return PointTopic(topic.name, len(logs), records, size, len(topic.behind), is_left_out, table_size)
+    return PointTopic(
+        name=topic.name,
+        partitions=len(logs),
+        records=records,
+        size=size,
+        behind=len(topic.behind),
+        is_left_out=is_left_out,
+        table_size=table_size,
+    )

@@ -90,7 +90,15 @@ class TableVerification:
         warnings = set() if url == store.url else {f"{subject} needs files of {url}"}
 
         def damage(name: str, error: Exception) -> Damage:
-            return Damage(topic, table.topic_id.hex, 0, 0, 0, versions.folder.object_name(name), str(error))
+            return Damage(
+                topic=topic,
+                topic_id=table.topic_id.hex,
+                partition=0,
+                start_offset=0,
+                end_offset=0,
+                object_name=versions.folder.object_name(name),
+                reason=str(error),
+            )
 
         try:
             files = self._files.get(topic) or sorted(await versions.current_files(table.version.metadata))

@@ -138,19 +138,49 @@ class QuorumDriver:
         finally:
             ambient.leave()
         elections = Elections(config, raft, journal, transport, links, self._rng, members)
-        reception = Reception(config, raft, journal, transport, elections, self._compaction, self.counters)
+        reception = Reception(
+            config=config,
+            raft=raft,
+            journal=journal,
+            transport=transport,
+            elections=elections,
+            compaction=self._compaction,
+            counters=self.counters,
+        )
         self._transport = transport
         self._raft = raft
         self._elections = elections
         self._reception = reception
         self._heartbeats = QuorumHeartbeats(
-            config, raft, journal, transport, elections, reception, self._clock()
+            config=config,
+            raft=raft,
+            journal=journal,
+            transport=transport,
+            elections=elections,
+            reception=reception,
+            now=self._clock(),
         )
-        self._peers = RaftPeers(config, raft, members, identity, elections, reception, links)
+        self._peers = RaftPeers(
+            config=config,
+            raft=raft,
+            members=members,
+            identity=identity,
+            elections=elections,
+            reception=reception,
+            links=links,
+        )
         self._histories = Histories(raft, journal, members, identity)
         later = self._notices.append
         self._hand_over = HandOver(config, raft, members, self._peers, links, later)
-        self._changes = VoterChanges(config, raft, journal, members, self._peers, self._hand_over, later)
+        self._changes = VoterChanges(
+            config=config,
+            raft=raft,
+            journal=journal,
+            members=members,
+            peers=self._peers,
+            hand_over=self._hand_over,
+            later=later,
+        )
 
     # The MetadataLog interface.
 

@@ -156,13 +156,13 @@ def _outline(folder: Path) -> KafkaLog | None:
     topic_id = read_topic_id(storage, str(folder))
     epochs = read_epochs(storage, str(folder))
     return KafkaLog(
-        folder,
-        topic,
-        int(partition),
-        topic_id if topic_id and topic_id.int else None,
-        segments,
-        None if epochs is None else tuple(epochs),
-        small_size,
+        folder=folder,
+        topic=topic,
+        partition=int(partition),
+        topic_id=topic_id if topic_id and topic_id.int else None,
+        segments=segments,
+        epochs=None if epochs is None else tuple(epochs),
+        small_size=small_size,
     )
 
 
@@ -194,7 +194,17 @@ def examine_segment(base: int, path: Path) -> KafkaSegment:
     end = base if last is None else last.next_offset
     modified_ms = path.stat().st_mtime_ns // 10**6
     first_ms = -1 if first is None else first.largest_timestamp
-    return KafkaSegment(path, base, size, tail.end, end, last, is_sparse, modified_ms, first_ms)
+    return KafkaSegment(
+        path=path,
+        base=base,
+        size=size,
+        whole_size=tail.end,
+        end=end,
+        last=last,
+        is_sparse=is_sparse,
+        modified_ms=modified_ms,
+        first_ms=first_ms,
+    )
 
 
 class _Tail(msgspec.Struct):

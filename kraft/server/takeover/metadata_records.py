@@ -110,20 +110,20 @@ class MetadataReplay:
     def result(self, cluster_id: str) -> KafkaMetadata:
         """The metadata without an unfinished transaction, which Kafka's next controller would abort."""
         return KafkaMetadata(
-            cluster_id,
-            tuple(
+            cluster_id=cluster_id,
+            topics=tuple(
                 KafkaTopic(name, topic_id, self._partitions[topic_id])
                 for topic_id, name in self._names.items()
             ),
-            tuple(
+            configs=tuple(
                 ConfigRecord(*resource, *setting)
                 for resource, settings in self._configs.items()
                 for setting in settings.items()
             ),
-            tuple(self._acls.values()),
-            tuple(self._users.values()),
-            tuple(ClientQuotaRecord(*key, value) for key, value in self._quotas.items()),
-            self._next_producer_id,
+            acls=tuple(self._acls.values()),
+            users=tuple(self._users.values()),
+            quotas=tuple(ClientQuotaRecord(*key, value) for key, value in self._quotas.items()),
+            next_producer_id=self._next_producer_id,
             allows_streams_groups=self._features.get("streams.version", 0) > 0,
             dropped=(f"delegation tokens: {len(self._tokens)}",) if self._tokens else (),
         )
@@ -150,7 +150,14 @@ class MetadataReplay:
         tags = fields.tags()
         eligible, last_known = (tags[tag].int32s() if tag in tags else () for tag in (1, 2))
         self._partitions[topic_id][number] = KafkaPartition(
-            replicas, isr, leader, leader_epoch, adding, removing, eligible, last_known
+            replicas=replicas,
+            isr=isr,
+            leader=leader,
+            leader_epoch=leader_epoch,
+            adding=adding,
+            removing=removing,
+            eligible=eligible,
+            last_known_eligible=last_known,
         )
 
     def _partition_change(self, fields: FieldReader, _: int) -> None:

@@ -27,14 +27,14 @@ class OfferedLog(msgspec.Struct, frozen=True, array_like=True):
     @classmethod
     def of(cls, log: KafkaLog) -> OfferedLog:
         return cls(
-            log.topic,
-            log.partition,
-            log.topic_id,
-            log.start,
-            log.end,
-            log.last_epoch,
-            log.is_compacted,
-            next((max(gap.start, log.start) for gap in log.gaps if gap.stop > log.start), None),
+            topic=log.topic,
+            partition=log.partition,
+            topic_id=log.topic_id,
+            start=log.start,
+            end=log.end,
+            last_epoch=log.last_epoch,
+            is_compacted=log.is_compacted,
+            first_gap=next((max(gap.start, log.start) for gap in log.gaps if gap.stop > log.start), None),
         )
 
 

@@ -122,13 +122,13 @@ def _dry_run(config: NodeConfig, zookeeper: str) -> DryRun:
     awaited = needed_nodes(copy, voters) - {config.node_id, *found.without}
     logs = (log for directory in takeover.directories for log in directory.logs)
     return DryRun(
-        takeover,
-        _left_behind(found, takeover),
-        frozenset(awaited),
-        found.disks,
-        first_expiry(takeover, SystemClock().wall_ms(), CHECK_HOLDS_MS),
-        streams_groups(logs) if copy.metadata.allows_streams_groups else (),
-        found.is_live,
+        takeover=takeover,
+        left_behind=_left_behind(found, takeover),
+        awaited=frozenset(awaited),
+        disks=found.disks,
+        expiry=first_expiry(takeover, SystemClock().wall_ms(), CHECK_HOLDS_MS),
+        streams_groups=streams_groups(logs) if copy.metadata.allows_streams_groups else (),
+        is_live=found.is_live,
     )
 
 

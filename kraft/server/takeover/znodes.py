@@ -259,7 +259,13 @@ def _acls(tree: _Tree) -> Iterator[Acl]:
                         operation = _code(AclOperation, entry.operation)
                         permission = _code(Permission, entry.permission_type)
                     yield Acl(
-                        resource_type, name, pattern, entry.principal, entry.host, operation, permission
+                        resource_type=resource_type,
+                        resource_name=name,
+                        pattern_type=pattern,
+                        principal=entry.principal,
+                        host=entry.host,
+                        operation=operation,
+                        permission=permission,
                     )
 
 

@@ -21,7 +21,15 @@ from kraft.admin.operations.requests import ask_any, ask_brokers, ask_controller
 from kraft.admin.operations.target import Target
 
 _ANY: Final = 1
-_ALL_ACLS: Final = DescribeAclsRequest(_ANY, None, _ANY, None, None, _ANY, _ANY)
+_ALL_ACLS: Final = DescribeAclsRequest(
+    resource_type_filter=_ANY,
+    resource_name_filter=None,
+    pattern_type_filter=_ANY,
+    principal_filter=None,
+    host_filter=None,
+    operation=_ANY,
+    permission_type=_ANY,
+)
 
 
 async def list_acls(target: Target, selection: AclSelection | None = None) -> tuple[Acl, ...]:
@@ -33,7 +41,15 @@ async def list_acls(target: Target, selection: AclSelection | None = None) -> tu
 
 async def has_authorizer(target: Target, brokers: Sequence[int]) -> dict[int, bool]:
     """Whether each responding broker enforces ACLs. The request matches no ACL, and may be denied."""
-    request = DescribeAclsRequest(_ANY, None, _ANY, "User:", None, _ANY, _ANY)
+    request = DescribeAclsRequest(
+        resource_type_filter=_ANY,
+        resource_name_filter=None,
+        pattern_type_filter=_ANY,
+        principal_filter="User:",
+        host_filter=None,
+        operation=_ANY,
+        permission_type=_ANY,
+    )
     requests = dict.fromkeys(brokers, request)
     asked = await ask_brokers(target, ApiKey.DESCRIBE_ACLS, requests, DescribeAclsResponse)
     return {
@@ -132,13 +148,13 @@ def codes_of(acl: Acl) -> tuple[int, str, int, str, str, int, int]:
 def _acls(response: DescribeAclsResponse) -> list[Acl]:
     return [
         Acl(
-            acl.principal,
-            _word(RESOURCE_TYPES, resource.resource_type),
-            resource.resource_name,
-            _word(PATTERNS, resource.pattern_type),
-            _word(PERMISSIONS, acl.permission_type),
-            _word(OPERATIONS, acl.operation),
-            acl.host,
+            principal=acl.principal,
+            resource_type=_word(RESOURCE_TYPES, resource.resource_type),
+            resource_name=resource.resource_name,
+            pattern=_word(PATTERNS, resource.pattern_type),
+            permission=_word(PERMISSIONS, acl.permission_type),
+            operation=_word(OPERATIONS, acl.operation),
+            host=acl.host,
         )
         for resource in response.resources
         for acl in resource.acls

@@ -116,14 +116,14 @@ def explain(
             if verdict.allowed != next(around, None):
                 shown[host] = verdict.allowed
                 yield ExplainedAction(
-                    action.principal,
-                    action.operation,
-                    action.resource_type,
-                    action.resource_name,
-                    host,
-                    verdict.allowed,
-                    _SENTENCES[verdict.reason],
-                    by_codes[verdict.acl] if verdict.acl else None,
+                    principal=action.principal,
+                    operation=action.operation,
+                    resource_type=action.resource_type,
+                    resource_name=action.resource_name,
+                    host=host,
+                    allowed=verdict.allowed,
+                    reason=_SENTENCES[verdict.reason],
+                    acl=by_codes[verdict.acl] if verdict.acl else None,
                 )
 
 

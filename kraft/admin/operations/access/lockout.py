@@ -30,7 +30,15 @@ async def find_lockout(
         return None  # the change itself reports a denial or a missing authorizer
     after = sorted({*before, *created}.difference(deleted))
     settings, doubts = await authorizer_settings(target)
-    action = Acl(f"User:{login}", "cluster", CLUSTER_NAME, "literal", "allow", "alter", "*")
+    action = Acl(
+        principal=f"User:{login}",
+        resource_type="cluster",
+        resource_name=CLUSTER_NAME,
+        pattern="literal",
+        permission="allow",
+        operation="alter",
+        host="*",
+    )
     could, can = (
         any(decision.allowed for decision in explain([action], acls, settings)) for acls in (before, after)
     )

@@ -124,12 +124,12 @@ async def verify_point(
         step = replace(step, cursor=done.cursor)
     damages.sort(key=lambda damage: (damage.topic, damage.partition, damage.start_offset))
     return Verification(
-        content.url,
-        content.restore_point,
-        len(chosen),
-        size,
-        count,
-        tuple(damages),
-        tuple(warnings),
+        url=content.url,
+        restore_point=content.restore_point,
+        topics=len(chosen),
+        size=size,
+        damage_count=count,
+        damages=tuple(damages),
+        warnings=tuple(warnings),
         newer=content.newer,
     )

@@ -69,7 +69,16 @@ async def set_drain(target: Target, choice: DrainChoice) -> None:
 
 def node_of(status: AutopilotStatus, node_id: int) -> PilotedNode:
     """A node of the status. A broker that is unregistered and empty is no longer listed."""
-    gone = PilotedNode(node_id, "drained", "none", None, 0, 0, 0, None)
+    gone = PilotedNode(
+        node_id=node_id,
+        state="drained",
+        vote="none",
+        rack=None,
+        replicas=0,
+        leaders=0,
+        bytes=0,
+        disk_used=None,
+    )
     return next((node for node in status.nodes if node.node_id == node_id), gone)
 
 

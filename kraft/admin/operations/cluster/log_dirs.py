@@ -115,12 +115,14 @@ def _directory(broker: int, result: DescribeLogDirsResponse.DescribeLogDirsResul
         for partition in topic.partitions
     ]
     return BrokerDirectory(
-        broker,
-        result.log_dir,
-        sum(replica.size for replica in replicas),
-        result.total_bytes if result.total_bytes >= 0 else None,
-        result.usable_bytes if result.usable_bytes >= 0 else None,
-        refusal(result.error_code, "offline").reason if result.error_code else None,
-        tuple(sorted(replicas, key=lambda replica: (-replica.size, replica.topic, replica.partition))),
+        broker=broker,
+        path=result.log_dir,
+        size=sum(replica.size for replica in replicas),
+        total=result.total_bytes if result.total_bytes >= 0 else None,
+        free=result.usable_bytes if result.usable_bytes >= 0 else None,
+        error=refusal(result.error_code, "offline").reason if result.error_code else None,
+        replicas=tuple(
+            sorted(replicas, key=lambda replica: (-replica.size, replica.topic, replica.partition))
+        ),
         is_cordoned=result.is_cordoned,
     )

@@ -212,16 +212,16 @@ def _lagging(
     dead = tuple(node for node in behind if node in down)
     state = shortage(survey, topic, partition)
     return LaggingPartition(
-        topic,
-        partition.index,
-        state,
-        partition.leader,
-        partition.leader_epoch,
-        partition.replicas,
-        partition.isr,
-        behind,
-        dead,
-        internal,
+        topic=topic,
+        partition=partition.index,
+        state=state,
+        leader=partition.leader,
+        leader_epoch=partition.leader_epoch,
+        replicas=partition.replicas,
+        isr=partition.isr,
+        lagging=behind,
+        down=dead,
+        internal=internal,
     )
 
 

@@ -73,7 +73,15 @@ def quorum_overview(quorum: Quorum) -> QuorumOverview:
             (f"{f'[{host}]' if ':' in host else host}:{port}" for _, host, port in member.listeners), None
         )
         directory = None if member.directory_id is None else id_text(member.directory_id.bytes)
-        return QuorumNode(member.node_id, state, end, lag, silence, address, directory)
+        return QuorumNode(
+            node_id=member.node_id,
+            state=state,
+            log_end_offset=end,
+            lag=lag,
+            silent_ms=silence,
+            address=address,
+            directory_id=directory,
+        )
 
     voters = tuple(node(voter, _role(quorum, voter)) for voter in _by_id(quorum.voters))
     observers = tuple(

@@ -240,16 +240,16 @@ class Surveyor:
                 versions.update(probe.versions)
         topics, min_isr, hides_topics = (found, {}, False) if isinstance(found, Unknown) else found
         return Survey(
-            cluster_id,
-            brokers,
-            unreachable,
-            quorum.result(),
-            topics,
-            min_isr,
-            source,
-            frozenset(disconnected),
-            versions,
-            hides_topics,
+            cluster_id=cluster_id,
+            brokers=brokers,
+            unreachable=unreachable,
+            quorum=quorum.result(),
+            topics=topics,
+            min_isr=min_isr,
+            source=source,
+            disconnected=frozenset(disconnected),
+            versions=versions,
+            hides_topics=hides_topics,
         )
 
     async def _better_source(self, survey: Survey, is_disconnected: bool) -> str | None:

@@ -215,15 +215,15 @@ def _config(entry: _Entry) -> DescribedConfig:
     is_unset = entry.config_source == _DEFAULT
     default = entry.value if is_unset else _synonym(entry, (_DEFAULT,))
     return DescribedConfig(
-        entry.name,
-        entry.value,
-        _SOURCES.get(entry.config_source, "unknown"),
-        default,
-        is_unset or (default is not None and entry.value == default),
-        entry.read_only
+        key=entry.name,
+        value=entry.value,
+        source=_SOURCES.get(entry.config_source, "unknown"),
+        default=default,
+        is_default=is_unset or (default is not None and entry.value == default),
+        read_only=entry.read_only
         and entry.name != KEEPS_TASKS,  # that flag only keeps MirrorMaker from copying the key
-        entry.is_sensitive,
-        entry.documentation or None,
+        sensitive=entry.is_sensitive,
+        documentation=entry.documentation or None,
     )
 
 

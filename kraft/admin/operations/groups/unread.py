@@ -93,7 +93,15 @@ class UnreadSearch:
         for (name, index), search in self._open.items():
             if room > 0 and search.is_undecided != committed_only:
                 room -= search.size
-                partition = FetchPartition(name, index, -1, search.next_offset, -1, -1, search.size)
+                partition = FetchPartition(
+                    topic=name,
+                    partition=index,
+                    current_leader_epoch=-1,
+                    fetch_offset=search.next_offset,
+                    last_fetched_epoch=-1,
+                    log_start_offset=-1,
+                    max_bytes=search.size,
+                )
                 wanted.setdefault(search.leader, []).append(partition)
         requests = {leader: _request(partitions, committed_only) for leader, partitions in wanted.items()}
         asked = await ask_brokers(self._target, ApiKey.FETCH, requests, FetchResponse)
@@ -151,4 +159,15 @@ class UnreadSearch:
 
 def _request(partitions: list[FetchPartition], committed_only: bool) -> FetchRequest:
     size = min(sum(partition.max_bytes for partition in partitions), 2**31 - 1)
-    return FetchRequest(-1, 0, 0, size, int(committed_only), 0, -1, partitions, [], "")
+    return FetchRequest(
+        replica_id=-1,
+        max_wait_ms=0,
+        min_bytes=0,
+        max_bytes=size,
+        isolation_level=int(committed_only),
+        session_id=0,
+        session_epoch=-1,
+        partitions=partitions,
+        forgotten=[],
+        rack_id="",
+    )

@@ -47,14 +47,14 @@ async def plan_mirror(
         if pattern not in found and not any(fnmatchcase(topic, pattern) for topic in found)
     )
     return MirrorCreation(
-        name,
-        source.bootstrap,
-        plan.source_cluster_id,
-        settings,
-        plan.topics,
-        with_remedies(name, plan.problems),
-        left_behind,
-        (*source_warnings(source), *unmatched, *gaps),
+        name=name,
+        source=source.bootstrap,
+        source_cluster_id=plan.source_cluster_id,
+        settings=settings,
+        topics=plan.topics,
+        problems=with_remedies(name, plan.problems),
+        left_behind=left_behind,
+        warnings=(*source_warnings(source), *unmatched, *gaps),
     )
 
 

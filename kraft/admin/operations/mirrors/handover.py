@@ -111,7 +111,15 @@ def lost_rights(
     """
 
     def is_lost(principal: str, operation: str, resource_type: str, name: str) -> bool:
-        action = Acl(principal, resource_type, name, "literal", "allow", operation, "*")
+        action = Acl(
+            principal=principal,
+            resource_type=resource_type,
+            resource_name=name,
+            pattern="literal",
+            permission="allow",
+            operation=operation,
+            host="*",
+        )
         could, can = (
             any(decision.allowed for decision in explain([action], acls, settings))
             for acls in (before, after)

@@ -283,14 +283,14 @@ def _partition(leader: int, progress: PartitionProgress) -> MirroredPartition:
     source_end = progress.source_end
     lag = None if source_end is None else max(0, source_end - end)
     return MirroredPartition(
-        progress.partition,
-        leader,
-        progress.start,
-        end,
-        source_end,
-        lag,
-        progress.lag_ms,
-        progress.open_transaction,
+        partition=progress.partition,
+        leader=leader,
+        start=progress.start,
+        end=end,
+        source_end=source_end,
+        lag=lag,
+        lag_ms=progress.lag_ms,
+        open_transaction=progress.open_transaction,
     )
 
 

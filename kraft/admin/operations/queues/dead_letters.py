@@ -140,17 +140,17 @@ def _dead_letter(record: FoundRecord) -> DeadLetter:
     error = texts.get("error")
     traceback = texts.get("traceback")
     return DeadLetter(
-        record.timestamp,
-        source,
-        partition,
-        offset,
-        deliveries,
-        reason,
-        record.key,
-        record.value,
-        error,
-        traceback,
-        record.replayed,
+        timestamp=record.timestamp,
+        topic=source,
+        partition=partition,
+        offset=offset,
+        deliveries=deliveries,
+        reason=reason,
+        key=record.key,
+        value=record.value,
+        error=error,
+        traceback=traceback,
+        replayed=record.replayed,
     )
 
 
@@ -268,20 +268,20 @@ async def plan_dead_letter_replay(
     if scan.cursor and destinations.total() != limit:
         notes.append(f"the search stopped after {scan.done:,} of {scan.total:,} dead letters; the rest stays")
     return LetterReplay(
-        queue,
-        topic.name,
-        topic_id_of(topic),
-        destinations.total(),
-        removed,
-        dict(destinations),
-        format_cursor(sorter.seen),
-        keeps_letters,
-        tuple(notes),
-        tuple(chosen),
-        replayed,
-        again,
-        all_groups,
-        audience_text([checks.addressees(destination, [queue]) for destination in destinations]),
+        queue=queue,
+        topic=topic.name,
+        topic_id=topic_id_of(topic),
+        count=destinations.total(),
+        removed=removed,
+        destinations=dict(destinations),
+        cursor=format_cursor(sorter.seen),
+        keeps_letters=keeps_letters,
+        notes=tuple(notes),
+        topics=tuple(chosen),
+        replayed=replayed,
+        again=again,
+        all_groups=all_groups,
+        audience=audience_text([checks.addressees(destination, [queue]) for destination in destinations]),
     )
 
 

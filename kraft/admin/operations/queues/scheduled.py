@@ -141,7 +141,15 @@ def _chosen(found: Mapping[str, Waiting], choice: TaskChoice) -> Iterator[tuple[
 
 def _task(record: DelayedRecord, stored_in: str, key: bytes) -> ScheduledTask:
     topic, priority = split_priority(stored_in.removeprefix(DELAY_PREFIX))
-    return ScheduledTask(record.id, record.name, record.due_ms, topic, priority, key.hex(), record.offset)
+    return ScheduledTask(
+        id=record.id,
+        name=record.name,
+        due_ms=record.due_ms,
+        topic=topic,
+        priority=priority,
+        key=key.hex(),
+        offset=record.offset,
+    )
 
 
 async def _read_all(

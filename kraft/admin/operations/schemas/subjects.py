@@ -126,17 +126,17 @@ async def describe_subject(target: Target, name: str, version: int | None = None
             ids[:MAX_REFERRERS], lambda schema_id: registry.holders(schema_id, name)
         )
     return SubjectDetail(
-        name,
-        summary_of(name, stored).format,
-        stored.version,
-        stored.id,
-        tuple(sorted(versions)),
-        settings.compatibility if settings else None,
-        stored.references or (),
-        indented(stored.schema),
-        stored.guid,
-        settings.mode if settings else None,
-        tuple(sorted(holder for holders in referrers for holder in holders)),
+        name=name,
+        format=summary_of(name, stored).format,
+        version=stored.version,
+        id=stored.id,
+        versions=tuple(sorted(versions)),
+        compatibility=settings.compatibility if settings else None,
+        references=stored.references or (),
+        schema=indented(stored.schema),
+        guid=stored.guid,
+        mode=settings.mode if settings else None,
+        referenced_by=tuple(sorted(holder for holders in referrers for holder in holders)),
     )
 
 

@@ -164,7 +164,13 @@ async def plan_topic_change(
         warnings.append("with more partitions, new records of a key may go to another partition")
         warnings += await _compaction_warnings(target, name, configs or {})
     return TopicChangePlan(
-        name, topic_id_of(topic), before, after, planned.changes, tuple(warnings), bool(planned.warnings)
+        name=name,
+        topic_id=topic_id_of(topic),
+        partitions_before=before,
+        partitions_after=after,
+        configs=planned.changes,
+        warnings=tuple(warnings),
+        loses_records=bool(planned.warnings),
     )
 
 

@@ -188,7 +188,14 @@ async def measure_topics(
     }
     gaps = tuple(dict.fromkeys([*ends.gaps, *sizes.gaps, *starts.gaps, *recent.gaps]))
     return TopicMeasures(
-        unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps, moves, storage, in_bucket
+        starts=unused | starts.offsets,
+        ends=ends.offsets,
+        rates=rates,
+        sizes=sizes.sizes,
+        gaps=gaps,
+        moves=moves,
+        storage=storage,
+        bucket_sizes=in_bucket,
     )
 
 
@@ -219,13 +226,13 @@ def _partitions(topic: CachedTopic, measures: TopicMeasures) -> tuple[PartitionD
         end = measures.ends.get(key)
         sizes = measures.sizes.get(key)
         return PartitionDetail(
-            partition.index,
-            None if partition.leader < 0 else partition.leader,
-            partition.leader_epoch,
-            partition.replicas,
-            partition.isr,
-            start,
-            end,
+            partition=partition.index,
+            leader=None if partition.leader < 0 else partition.leader,
+            leader_epoch=partition.leader_epoch,
+            replicas=partition.replicas,
+            isr=partition.isr,
+            start_offset=start,
+            end_offset=end,
             records=None if start is None or end is None else max(0, end - start),
             size=max(sizes.values()) if sizes else None,
             disk_size=sum(sizes.values()) if sizes and sizes.keys() >= set(partition.replicas) else None,

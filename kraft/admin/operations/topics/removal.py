@@ -79,14 +79,14 @@ async def plan_topic_deletions(
     of_tables = await table_warnings(target, [topic.name for topic in topics], deletion_warning)
     return [
         TopicDeletionPlan(
-            topic.name,
-            topic_id_of(topic),
-            summary.partitions,
-            summary.records,
-            summary.size,
-            summary.records_at_most,
-            summary.size_is_local,
-            summary.bucket_size,
+            name=topic.name,
+            topic_id=topic_id_of(topic),
+            partitions=summary.partitions,
+            records=summary.records,
+            size=summary.size,
+            records_at_most=summary.records_at_most,
+            size_is_local=summary.size_is_local,
+            bucket_size=summary.bucket_size,
             table_warning=of_tables.get(topic.name),
         )
         for topic, summary in zip(topics, summaries, strict=True)

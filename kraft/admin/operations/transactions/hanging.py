@@ -159,14 +159,14 @@ def _request(topics: dict[str, list[int]]) -> DescribeProducersRequest:
 def _open_in(response: DescribeProducersResponse, leader: int) -> Iterator[PartitionTransaction]:
     return (
         PartitionTransaction(
-            topic.name,
-            partition.partition_index,
-            leader,
-            producer.current_txn_start_offset,
-            producer.producer_id,
-            producer.producer_epoch,
-            producer.coordinator_epoch,
-            producer.last_timestamp,
+            topic=topic.name,
+            partition=partition.partition_index,
+            leader=leader,
+            start_offset=producer.current_txn_start_offset,
+            producer_id=producer.producer_id,
+            producer_epoch=producer.producer_epoch,
+            coordinator_epoch=producer.coordinator_epoch,
+            last_write_ms=producer.last_timestamp,
         )
         for topic in response.topics
         for partition in topic.partitions

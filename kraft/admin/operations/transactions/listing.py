@@ -91,14 +91,14 @@ async def hides_transactions(target: Target) -> bool:
 
 def _details(state: _State, coordinators: Coordinators) -> TransactionDetails:
     return TransactionDetails(
-        state.transactional_id,
-        state.transaction_state,
-        coordinators.brokers[state.transactional_id],
-        state.producer_id,
-        state.producer_epoch,
-        state.transaction_timeout_ms,
-        state.transaction_start_time_ms if state.transaction_state in _OPEN_STATES else None,
-        dict(sorted((topic.topic, tuple(sorted(topic.partitions))) for topic in state.topics)),
+        transactional_id=state.transactional_id,
+        state=state.transaction_state,
+        coordinator=coordinators.brokers[state.transactional_id],
+        producer_id=state.producer_id,
+        producer_epoch=state.producer_epoch,
+        timeout_ms=state.transaction_timeout_ms,
+        started_ms=state.transaction_start_time_ms if state.transaction_state in _OPEN_STATES else None,
+        partitions=dict(sorted((topic.topic, tuple(sorted(topic.partitions))) for topic in state.topics)),
     )
 
 

@@ -117,5 +117,12 @@ def leader_event(
     else:
         text = f"broker {leader} took over {subject}" + (f" from broker {previous}" if previous >= 0 else "")
     return ClusterEvent(
-        time_ms, "leader", text, leader < 0, leader, previous, count, tuple(partitions[:MAX_NAMED])
+        time_ms=time_ms,
+        kind="leader",
+        text=text,
+        is_loss=leader < 0,
+        node_id=leader,
+        previous=previous,
+        count=count,
+        partitions=tuple(partitions[:MAX_NAMED]),
     )

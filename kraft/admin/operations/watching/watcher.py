@@ -139,15 +139,15 @@ class ClusterWatcher:
             assert self._error is not None
             raise self._error.with_traceback(None)
         return ClusterView(
-            self._surveyed_ms,
-            self._overview,
-            tuple(self.traffic.rates),
-            self.traffic.broker_rates,
-            tuple(self._timeline.events),
-            self._measured_ms,
-            round(self._measurements.pause * 1000),
-            self._gaps,
-            None if self._error is None else str(self._error),
+            time_ms=self._surveyed_ms,
+            overview=self._overview,
+            rates=tuple(self.traffic.rates),
+            broker_rates=self.traffic.broker_rates,
+            events=tuple(self._timeline.events),
+            measured_ms=self._measured_ms,
+            interval_ms=round(self._measurements.pause * 1000),
+            gaps=self._gaps,
+            error=None if self._error is None else str(self._error),
         )
 
     async def changed(self) -> None:

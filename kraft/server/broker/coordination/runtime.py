@@ -362,7 +362,15 @@ class CoordinatorRuntime[S: Shard]:
         clock = self._context.clock
         timeout = self._context.commit_timeout
         live = None if self._context.checkpoints is None else replay.live
-        host = ShardHost(shard, live, loading.partition, clock, timeout, self._failed, self._on_events)
+        host = ShardHost(
+            shard=shard,
+            live=live,
+            partition=loading.partition,
+            clock=clock,
+            commit_timeout=timeout,
+            on_failed=self._failed,
+            on_events=self._on_events,
+        )
         self._states[index] = host
         shard.loaded(self._context.clock.monotonic(), self._context.clock.wall_ms())
         self._observer.loaded(index, shard)

@@ -84,7 +84,13 @@ class StrayCensus:
             return None
         topic_id = None if parts[3] in (None, "unknown") else UUID(parts[3])
         return StrayLog(
-            directory, parts[1], int(parts[2]), topic_id, parts[4] is not None, size, ORDERED in files
+            directory=directory,
+            topic=parts[1],
+            partition=int(parts[2]),
+            topic_id=topic_id,
+            is_outdated=parts[4] is not None,
+            size=size,
+            is_ordered=ORDERED in files,
         )
 
     def _size(self, path: str) -> int:

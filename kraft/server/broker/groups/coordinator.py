@@ -73,7 +73,15 @@ class GroupCoordinator(Part):
         room = partial(self.runtime.room, index)
         timing = self._lookups.timing
         share_settings = self._lookups.share_settings
-        return GroupShard(self.config, self._new_id, self.topics, room, timing, self._held, share_settings)
+        return GroupShard(
+            config=self.config,
+            new_id=self._new_id,
+            topics=self.topics,
+            room=room,
+            timing=timing,
+            held=self._held,
+            share_settings=share_settings,
+        )
 
     def _held(self) -> int:
         return sum(shard.classic.held.size for shard in self._shards.values())

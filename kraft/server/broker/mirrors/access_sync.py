@@ -103,13 +103,13 @@ class AccessSync:
         check(response.error_code, "its ACLs")
         theirs = dict.fromkeys(
             AclCreation(
-                resource.resource_type,
-                resource.resource_name,
-                resource.pattern_type,
-                acl.principal,
-                acl.host,
-                acl.operation,
-                acl.permission_type,
+                resource_type=resource.resource_type,
+                resource_name=resource.resource_name,
+                pattern_type=resource.pattern_type,
+                principal=acl.principal,
+                host=acl.host,
+                operation=acl.operation,
+                permission=acl.permission_type,
             )
             for resource in response.resources
             for acl in resource.acls

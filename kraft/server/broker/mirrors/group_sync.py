@@ -283,7 +283,13 @@ class GroupSurvey:
         topics = tuple(dict.fromkeys(offset.topic for offset in offsets))
         self.groups.append(
             GroupProgress(
-                group_id, state, topics, is_queue(group), is_active(group), differences, copied.repeated_tasks
+                group_id=group_id,
+                state=state,
+                topics=topics,
+                is_queue=is_queue(group),
+                is_active_at_source=is_active(group),
+                differences=differences,
+                repeated_tasks=copied.repeated_tasks,
             )
         )
 

@@ -252,8 +252,27 @@ class SourceCluster:
         if leader is None:
             raise SourceError(ProblemKind.UNREACHABLE, f"the source has no leader for {topic}-{index}")
         max_bytes = min(max_bytes, self.fetch_limit.max_bytes)
-        partition = FetchPartition(topic, index, leader.epoch, offset, -1, -1, max_bytes)
-        request = FetchRequest(-1, 0, 0, max_bytes, 0, 0, -1, [partition], [], "")
+        partition = FetchPartition(
+            topic=topic,
+            partition=index,
+            current_leader_epoch=leader.epoch,
+            fetch_offset=offset,
+            last_fetched_epoch=-1,
+            log_start_offset=-1,
+            max_bytes=max_bytes,
+        )
+        request = FetchRequest(
+            replica_id=-1,
+            max_wait_ms=0,
+            min_bytes=0,
+            max_bytes=max_bytes,
+            isolation_level=0,
+            session_id=0,
+            session_epoch=-1,
+            partitions=[partition],
+            forgotten=[],
+            rack_id="",
+        )
         response: FetchResponse = await self.call(ApiKey.FETCH, request, leader.node_id)
         self.fetch_limit.note(response)
         if not response.results:  # a quota of the source

@@ -39,13 +39,13 @@ class Logins:
         self._authenticator = authenticator
         self._clock = clock
         self._shared = SharedByLogins(
-            authenticator,
-            dispatch,
-            api_versions,
-            clock,
-            Lane(WorkClass.RESPONSES, clock.monotonic),
-            RequestMemory(STRANGERS_MEMORY),
-            self.report,
+            authenticator=authenticator,
+            dispatch=dispatch,
+            api_versions=api_versions,
+            clock=clock,
+            lane=Lane(WorkClass.RESPONSES, clock.monotonic),
+            memory=RequestMemory(STRANGERS_MEMORY),
+            report=self.report,
         )
 
     def begin(self, listener: str) -> Login:

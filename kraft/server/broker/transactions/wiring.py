@@ -57,8 +57,10 @@ class Transactions(Part):
         settings = transaction_settings(context.configuration)
         client = MarkerClient(context.node_id, self.markers, context.broker_links)
         self.coordinator = TransactionCoordinator(
-            lambda: replace(settings, first_producer_id=context.replicas.image.fresh_ids.first_producer_id),
-            RuntimeContext(
+            settings=lambda: replace(
+                settings, first_producer_id=context.replicas.image.fresh_ids.first_producer_id
+            ),
+            context=RuntimeContext(
                 context.clock,
                 lambda: led_partitions(context.replicas, TRANSACTION_STATE),
                 context.on_failure,
@@ -67,20 +69,20 @@ class Transactions(Part):
                 awaits_logs=lambda: context.replicas.awaits_led_log(TRANSACTION_STATE),
                 checkpoints=checkpoint_policy(context.configuration, context.metadata),
             ),
-            self._partition_count,
-            context.producer_ids.next,
-            self._leader_of,
-            client.send,
-            MetadataBarrier(context.node_id, context.metadata, context.controller).catch_up,
+            partition_count=self._partition_count,
+            next_producer_id=context.producer_ids.next,
+            leader_of=self._leader_of,
+            send=client.send,
+            catch_up=MetadataBarrier(context.node_id, context.metadata, context.controller).catch_up,
         )
         self.verification = TransactionVerification(
-            context.node_id,
-            self.coordinator,
-            context.broker_links,
-            context.replicas,
-            self._leader_of,
-            context.metadata,
-            context.internal_topics.ensure,
+            local_id=context.node_id,
+            coordinator=self.coordinator,
+            broker_links=context.broker_links,
+            replicas=context.replicas,
+            leader_of=self._leader_of,
+            metadata=context.metadata,
+            ensure_topic=context.internal_topics.ensure,
         )
 
     def register(self, handlers: Handlers) -> None:

@@ -167,7 +167,14 @@ class _Stream:
         partition, delivery = await send(self._call, topic, outgoing)
         time = _EPOCH + time_ms * _MILLISECOND
         return ProducedV3(
-            200, context.cluster_id, topic.name, partition, -1, time, of_key, of_value
+            error_code=200,
+            cluster_id=context.cluster_id,
+            topic_name=topic.name,
+            partition_id=partition,
+            offset=-1,
+            timestamp=time,
+            key=of_key,
+            value=of_value,
         ), delivery
 
     async def _encoded(self, side: str, given: DataV3 | None) -> tuple[bytes | None, StoredV3 | None]:

@@ -343,7 +343,14 @@ class RoundRunner:
         deleted = deleted_topics(before, saved.topics.by_name, image.bucket.expired_below)
         defaults = static_defaults(self._base.configuration.layers(image))
         catalog = Catalog(
-            name, cluster_id, topics, metadata, secrets, rounds.origins(image), deleted, defaults
+            name=name,
+            cluster_id=cluster_id,
+            topics=topics,
+            metadata=metadata,
+            secrets=secrets,
+            origins=rounds.origins(image),
+            deleted=deleted,
+            defaults=defaults,
         )
         catalog = replace(catalog, authority=await authority_to_save(access, before))
         catalog = replace(catalog, repacked_ms=self._repacking.repacked_ms(before, name.time_ms))

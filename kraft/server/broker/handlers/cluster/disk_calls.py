@@ -54,14 +54,14 @@ async def describe_space(context: BrokerContext, _: Nothing) -> DiskSpace:
         kafka_size = await in_disk_thread(partial(_kafka_size, context.log_directories.storage, path))
         directories.append(
             DirectorySpace(
-                absolute_path(path),
-                volume.reserve,
-                volume.is_full,
-                len(strays),
-                size,
-                logs,
-                truncated,
-                kafka_size,
+                path=absolute_path(path),
+                reserve=volume.reserve,
+                is_full=volume.is_full,
+                strays=len(strays),
+                stray_size=size,
+                damaged=logs,
+                cuts=truncated,
+                kafka_size=kafka_size,
             )
         )
     return DiskSpace(tuple(directories), await _waiting_partitions(context))

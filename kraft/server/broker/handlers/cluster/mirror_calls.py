@@ -152,15 +152,15 @@ class MirrorCalls:
         states = ((topic, topic.mirrored) for topic in self._context.replicas.topics)
         topics = (
             ListedTopic(
-                topic.name,
-                state.mirror,
-                state.state,
-                len(topic.partitions),
-                state.origins,
-                state.source_topic_id.hex(),
-                dict(state.stop_offsets),
-                state.stopped_ms,
-                state.missed_tombstones,
+                name=topic.name,
+                mirror=state.mirror,
+                state=state.state,
+                partitions=len(topic.partitions),
+                origins=state.origins,
+                source_topic_id=state.source_topic_id.hex(),
+                stop_offsets=dict(state.stop_offsets),
+                stopped_ms=state.stopped_ms,
+                missed_tombstones=state.missed_tombstones,
             )
             for topic, state in states
             if state is not None and self._is_visible(topic.name)

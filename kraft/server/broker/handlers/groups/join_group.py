@@ -23,19 +23,21 @@ class JoinGroupHandler:
 
     async def __call__(self, request: Request, message: JoinGroupRequest) -> JoinGroupResponse:
         command = JoinGroup(
-            message.group_id,
-            message.member_id,
-            message.group_instance_id,
-            request.header.client_id or "",
+            group_id=message.group_id,
+            member_id=message.member_id,
+            instance_id=message.group_instance_id,
+            client_id=request.header.client_id or "",
             # Java's format of an address without a host name.
-            f"/{request.connection.session.address[0]}",
-            message.session_timeout_ms,
-            message.rebalance_timeout_ms,
-            message.protocol_type,
-            tuple(Protocol(protocol.name, bytes(protocol.metadata)) for protocol in message.protocols),
-            requires_member_id(request.version),
-            skips_assignment(request.version),
-            message.reason or "",
+            client_host=f"/{request.connection.session.address[0]}",
+            session_timeout_ms=message.session_timeout_ms,
+            rebalance_timeout_ms=message.rebalance_timeout_ms,
+            protocol_type=message.protocol_type,
+            protocols=tuple(
+                Protocol(protocol.name, bytes(protocol.metadata)) for protocol in message.protocols
+            ),
+            requires_member_id=requires_member_id(request.version),
+            skips_assignment=skips_assignment(request.version),
+            reason=message.reason or "",
         )
         if command.instance_id is not None and not command.member_id:
             # Each restart of a static member rewrites its whole group. Admit one restart per loop pass.

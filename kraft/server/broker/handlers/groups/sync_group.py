@@ -33,13 +33,15 @@ class SyncGroupHandler:
         if names_protocol(request.version) and None in (message.protocol_type, message.protocol_name):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         command = SyncGroup(
-            message.group_id,
-            message.generation_id,
-            message.member_id,
-            message.group_instance_id,
-            message.protocol_type,
-            message.protocol_name,
-            {assignment.member_id: bytes(assignment.assignment) for assignment in message.assignments},
+            group_id=message.group_id,
+            generation=message.generation_id,
+            member_id=message.member_id,
+            instance_id=message.group_instance_id,
+            protocol_type=message.protocol_type,
+            protocol=message.protocol_name,
+            assignments={
+                assignment.member_id: bytes(assignment.assignment) for assignment in message.assignments
+            },
         )
         reply: SyncReply = await self._groups.submit(
             command.group_id, lambda shard, *now: shard.sync(command, *now)

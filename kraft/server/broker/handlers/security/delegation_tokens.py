@@ -73,13 +73,13 @@ class DelegationTokenHandlers:
             hmac = token_hmac(self._key(), token_id)
             credentials = credentials_of(self._context.metadata.image, _parts(requester)[1])
             command = CreateDelegationToken(
-                token_id,
-                fingerprint(hmac),
-                f"{kind}:{name}",
-                requester,
-                renewers,
-                message.max_lifetime_ms,
-                tuple(credential.created_offset for credential in credentials),
+                token_id=token_id,
+                fingerprint=fingerprint(hmac),
+                owner=f"{kind}:{name}",
+                requester=requester,
+                renewers=renewers,
+                max_lifetime_ms=message.max_lifetime_ms,
+                requester_credentials=tuple(credential.created_offset for credential in credentials),
             )
             token = await self._change(request, command, "create")
         except KafkaError as error:
