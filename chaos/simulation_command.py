@@ -140,13 +140,13 @@ def _run_many(
 
 def _coverage_of(outcome: ClusterResult | QuorumResult) -> Counter[str]:
     faults = outcome.faults if isinstance(outcome, ClusterResult) else ()
-    return Counter(f"fault {each.partition('#')[0]}" for each in faults) + Counter(dict(outcome.exercised))
+    return Counter(f"fault {fault.partition('#')[0]}" for fault in faults) + Counter(dict(outcome.exercised))
 
 
 def _print_coverage(console: Console, counts: list[Counter[str]]) -> None:
     console.print("histories    times")
     for name, times in sorted(sum(counts, Counter[str]()).items()):
-        console.print(f"{sum(name in each for each in counts):9}{times:9}  {name}")
+        console.print(f"{sum(name in counter for counter in counts):9}{times:9}  {name}")
 
 
 def _trace(console: Console, layer: str, plan: Plan) -> int:

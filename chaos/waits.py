@@ -65,5 +65,5 @@ class WaitMeter:
     def quiet_for(self, now: float) -> float:
         """The longest current wait of any partition; 0.0 if none is waiting."""
         return max(
-            (now - each.quiet_since for each in self._lanes.values() if each.unacknowledged > 0), default=0.0
+            (now - lane.quiet_since for lane in self._lanes.values() if lane.unacknowledged > 0), default=0.0
         )

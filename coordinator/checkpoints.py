@@ -133,4 +133,4 @@ def decode_checkpoint(value: bytes) -> Checkpoint | None:
         distances = _DISTANCE.iter_unpack(zlib.decompress(value[_HEADER.size :]))
     except struct.error, zlib.error:
         return None
-    return Checkpoint(end, accumulate(each for (each,) in distances)) if version == _VERSION else None
+    return Checkpoint(end, accumulate(distance for (distance,) in distances)) if version == _VERSION else None

@@ -165,8 +165,8 @@ def _atom(token: re.Match[str]) -> tuple[str, int]:
     if token.lastgroup == "quoted":
         return "".join(map(_literal, token["quoted"])), len(token["quoted"])
     if token.lastgroup == "set":
-        items = [_item(*each) for each in _ITEM.findall(token["items"])]
-        return f"[{token['negated']}{''.join(each for each, _ in items)}]", _CLASS_SIZE + sum(
+        items = [_item(*item) for item in _ITEM.findall(token["items"])]
+        return f"[{token['negated']}{''.join(item_text for item_text, _ in items)}]", _CLASS_SIZE + sum(
             size for _, size in items
         )
     if text == "[":

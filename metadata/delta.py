@@ -79,7 +79,7 @@ class MetadataDelta:
         """Added, removed or changed brokers: id -> (old, new)."""
         old = self.old.brokers
         new = self.new.brokers
-        return {each: (old.get(each), new.get(each)) for each in sorted(changed_keys(old, new))}
+        return {key: (old.get(key), new.get(key)) for key in sorted(changed_keys(old, new))}
 
     @cached_property
     def deleted_topics(self) -> tuple[TopicImage, ...]:

@@ -133,7 +133,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
         """The advertised endpoint of a listener, if the broker has that listener."""
         if listener == RELAY_LISTENER:
             return Endpoint(listener, str(self.broker_id), 1)
-        return next((each for each in self.endpoints if each.listener == listener), None)
+        return next((endpoint for endpoint in self.endpoints if endpoint.listener == listener), None)
 
     def security_protocol(self, listener: str) -> str:
         """The name of the protocol of one of the broker's endpoints."""
@@ -221,7 +221,7 @@ class TopicsImage:
             index.change(by_name.result.page_number(name), name, topic, None)
             by_name.remove(name)
             names.remove(topic.topic_id.int)
-            folded.set_unless_empty(key, tuple(each for each in folded.result[key] if each != name))
+            folded.set_unless_empty(key, tuple(other for other in folded.result[key] if other != name))
         for topic in stored:
             name = topic.name
             old = by_name.get(topic.name)

@@ -93,19 +93,24 @@ BROKER_FEATURES: Final = (SupportedFeature(CLUSTER_VERSION, 0, NEWEST_LEVEL),)
 
 SUPPORTED: Final[Mapping[str, SupportedFeature]] = MappingProxyType(
     {
-        each.name: each
-        for each in sorted(
+        feature.name: feature
+        for feature in sorted(
             (
                 *BROKER_FEATURES,
                 SupportedFeature(KRAFT_VERSION, 0, 1),
-                *(SupportedFeature(each.name, each.min_level, each.max_level) for each in FEATURES),
+                *(
+                    SupportedFeature(feature.name, feature.min_level, feature.max_level)
+                    for feature in FEATURES
+                ),
             )
         )
     }
 )
 """Every feature of this release, by name."""
 
-DEFAULT_LEVELS: Final[Mapping[str, int]] = MappingProxyType({each.name: each.finalized for each in FEATURES})
+DEFAULT_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
+    {feature.name: feature.finalized for feature in FEATURES}
+)
 """The levels of the features that are on without a record. The image keeps their level 0."""
 
 

@@ -93,5 +93,5 @@ def _sharing(image: MetadataImage, known: MetadataImage) -> MetadataImage:
     deleted = [topic.name for topic in old if topic.topic_id not in new.by_id]
     topics = old.changed(deleted, (topic for topic in new if old.get(topic.name) != topic))
     resources = changed_keys(known.configs.by_resource, image.configs.by_resource)
-    configs = known.configs.changed({each: image.configs.of(each) for each in resources})
+    configs = known.configs.changed({resource: image.configs.of(resource) for resource in resources})
     return replace(image, topics=topics, configs=configs)

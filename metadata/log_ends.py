@@ -42,4 +42,4 @@ class LogEnd(NamedTuple):
         return end_offset <= self.end_offset and (ours is None or theirs is None or ours == theirs)
 
     def _epoch_at(self, offset: int) -> int | None:
-        return next((each.epoch for each in self.epochs if each.offset <= offset), None)
+        return next((start.epoch for start in self.epochs if start.offset <= offset), None)

@@ -20,18 +20,18 @@ def machine_of(brokers: Registered, broker_id: int) -> int:
 
 def machines_of(brokers: Registered, broker_ids: Iterable[int]) -> set[int]:
     """The machines of these brokers."""
-    return {machine_of(brokers, each) for each in broker_ids}
+    return {machine_of(brokers, broker_id) for broker_id in broker_ids}
 
 
 def count_machines(brokers: Iterable[BrokerImage]) -> int:
     """The highest replication factor that these brokers allow."""
-    return len({each.machine for each in brokers})
+    return len({broker.machine for broker in brokers})
 
 
 def on_one_machine(brokers: Registered, replicas: Iterable[int]) -> tuple[int, int] | None:
     """Two of the `replicas` that break the rule, or None."""
     first_on: dict[int, int] = {}
-    for each in replicas:
-        if (first := first_on.setdefault(machine_of(brokers, each), each)) != each:
-            return first, each
+    for broker_id in replicas:
+        if (first := first_on.setdefault(machine_of(brokers, broker_id), broker_id)) != broker_id:
+            return first, broker_id
     return None

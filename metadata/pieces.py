@@ -46,8 +46,8 @@ def _count_values(value: object, limit: int = VALUES_PER_PIECE) -> int:
     if not isinstance(value, _CONTAINERS):
         return 1
     count = 1
-    for each in value if isinstance(value, tuple) else astuple(value):
-        count += _count_values(each, limit) if isinstance(each, _CONTAINERS) else 1
+    for part in value if isinstance(value, tuple) else astuple(value):
+        count += _count_values(part, limit) if isinstance(part, _CONTAINERS) else 1
         if count > limit:
             break
     return count
@@ -119,7 +119,7 @@ def _join_fields(cls: type, tree: Mapping[object, object]) -> Steps[object]:
 
 def _without_none(declared: Any) -> Any:
     options = get_args(declared)
-    return next(each for each in options if each is not NoneType) if NoneType in options else declared
+    return next(option for option in options if option is not NoneType) if NoneType in options else declared
 
 
 @cache

@@ -25,10 +25,10 @@ class MissingReplicas(msgspec.Struct):
 
     def count(self, partitions: Iterable[PartitionImage]) -> None:
         """Count the replicas of more partitions."""
-        for each in partitions:
-            if len(each.isr) < len(each.replicas):
-                self.by_broker.update(set(each.replicas).difference(each.isr, each.adding))
-                self.growing += len(each.adding) > len(each.removing)
+        for partition in partitions:
+            if len(partition.isr) < len(partition.replicas):
+                self.by_broker.update(set(partition.replicas).difference(partition.isr, partition.adding))
+                self.growing += len(partition.adding) > len(partition.removing)
 
     def reasons(self, only: int | None) -> list[str]:
         """The findings about all brokers, or `only` about one."""
@@ -49,18 +49,20 @@ def lagging_controllers(
 
     A node that `is_new` has not been ready yet. Votes come in pairs, and such a node waits for the second.
     """
-    now_ms = max(each.last_caught_up_ms for each in quorum.voters)  # the active controller's own entry
+    now_ms = max(voter.last_caught_up_ms for voter in quorum.voters)  # the active controller's own entry
 
     def lags(replica: QuorumReplica) -> bool:
         return not replica.is_live or now_ms - replica.last_caught_up_ms > MAX_LAG_MS
 
-    voters = [each for each in quorum.voters if each.node_id == own_id or not only_own]
-    learners = [each for each in quorum.observers if each.node_id == own_id and each.is_learner]
+    voters = [voter for voter in quorum.voters if voter.node_id == own_id or not only_own]
+    learners = [
+        observer for observer in quorum.observers if observer.node_id == own_id and observer.is_learner
+    ]
     reasons = [
-        f"{kind} {each.node_id} is not in sync with the active controller"
+        f"{kind} {node.node_id} is not in sync with the active controller"
         for kind, replicas in (("voter", voters), ("learner", learners))
-        for each in replicas
-        if lags(each)
+        for node in replicas
+        if lags(node)
     ]
     # Any learner may be the one that is due a vote, also a voter that has returned with a new disk.
     is_half_done = is_new and len(quorum.voters) % 2 == 0

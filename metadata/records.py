@@ -499,12 +499,12 @@ class AutopilotRecord(msgspec.Struct, frozen=True):
     rate: int = 0
 
     def drain_of(self, broker_id: int) -> DrainedBroker | None:
-        return next((each for each in self.drains if each.broker_id == broker_id), None)
+        return next((drain for drain in self.drains if drain.broker_id == broker_id), None)
 
     def moving(self, topic_id: UUID) -> frozenset[int]:
         """The topic's partitions among the moves."""
         wanted = topic_id.int  # an int is cheaper to compare
-        return frozenset([each.partition for each in self.moves if each.topic_id.int == wanted])
+        return frozenset([move.partition for move in self.moves if move.topic_id.int == wanted])
 
 
 class MirrorRecord(msgspec.Struct, frozen=True):

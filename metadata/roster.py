@@ -42,7 +42,7 @@ class Roster(msgspec.Struct, frozen=True):
     """Whether a change of the voters is under way, or due. Another change would have to wait."""
 
     def voter(self, node_id: int) -> RosterEntry | None:
-        return next((each for each in self.voters if each.node_id == node_id), None)
+        return next((voter for voter in self.voters if voter.node_id == node_id), None)
 
     def learner(self, node_id: int) -> RosterEntry | None:
-        return next((each for each in self.learners if each.node_id == node_id), None)
+        return next((learner for learner in self.learners if learner.node_id == node_id), None)

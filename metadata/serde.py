@@ -223,11 +223,11 @@ def _sequence_codec(item: _Codec) -> _Codec:
     def load(value: Any) -> tuple[Any, ...]:
         if not isinstance(value, (list, tuple)):
             raise _wrong(value, "array")
-        return tuple([load_item(each) for each in value])
+        return tuple([load_item(element) for element in value])
 
     if dump_item is _same:
         return _Codec(_same, load)  # a tuple is an array as well
-    return _Codec(lambda value: [dump_item(each) for each in value], load)
+    return _Codec(lambda value: [dump_item(element) for element in value], load)
 
 
 def _named_tuple_codec(cls: type) -> _Codec:
@@ -241,12 +241,12 @@ def _array_codec(tp: Any, item_types: Any, make: Callable[[Any], Any]) -> _Codec
     dumps = [codec.dump for codec in items]
 
     def dump(value: Any) -> list[Any]:
-        return [dump_item(each) for dump_item, each in zip(dumps, value, strict=True)]
+        return [dump_item(element) for dump_item, element in zip(dumps, value, strict=True)]
 
     def load(value: Any) -> Any:
         if not isinstance(value, (list, tuple)) or len(value) != len(items):
             raise MalformedError(f"expected an array of {len(items)} for {getattr(tp, '__name__', tp)}")
-        return make([codec.load(each) for codec, each in zip(items, value, strict=True)])
+        return make([codec.load(element) for codec, element in zip(items, value, strict=True)])
 
     return _Codec(dump, load)
 
@@ -255,9 +255,9 @@ def _mapping_codec(key: _Codec, item: _Codec) -> _Codec:
     def load(value: Any) -> dict[Any, Any]:
         if not isinstance(value, Mapping):
             raise _wrong(value, "map")
-        return {key.load(name): item.load(each) for name, each in value.items()}
+        return {key.load(name): item.load(element) for name, element in value.items()}
 
-    return _Codec(lambda value: {key.dump(name): item.dump(each) for name, each in value.items()}, load)
+    return _Codec(lambda value: {key.dump(name): item.dump(element) for name, element in value.items()}, load)
 
 
 class _Field(NamedTuple):

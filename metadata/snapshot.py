@@ -98,8 +98,8 @@ def snapshot_contents(data: bytes) -> SnapshotContents:
         raise MalformedError(f"{offset!r} is not a valid offset for a metadata snapshot")
     records = body["records"]
     # Converted in place, because freeing all plain values at once would block all other threads.
-    for number, each in enumerate(records):
-        records[number] = record_from_wire(each)
+    for number, record in enumerate(records):
+        records[number] = record_from_wire(record)
     return SnapshotContents(records, offset)
 
 
@@ -123,7 +123,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
             yield ClientQuotaRecord(entity, key, quota)
     yield from image.scram_credentials.values()
     yield from image.delegation_tokens.values()
-    yield from (AdmitNodeRecord(*each) for each in image.admitted_nodes.items())
+    yield from (AdmitNodeRecord(*admission) for admission in image.admitted_nodes.items())
     if image.join_token.generation:
         yield image.join_token
     yield from image.controller_marks.values()

@@ -121,7 +121,7 @@ class TopicImage(msgspec.Struct, frozen=True):
     @property
     def is_replicated(self) -> bool:
         """Whether a partition has more than one replica."""
-        return any(len(each.replicas) > 1 for each in self.partitions)
+        return any(len(partition.replicas) > 1 for partition in self.partitions)
 
     @property
     def internal(self) -> bool:

@@ -158,10 +158,10 @@ class ApplicationFaults(Faults):
 
     def _on_service(self, action: Callable[[Service], str]) -> Callable[[], str | None]:
         def act() -> str | None:
-            up = [each for each in self.services.values() if each.loop.life is Life.RUNNING]
+            up = [candidate for candidate in self.services.values() if candidate.loop.life is Life.RUNNING]
             if not up:
                 return None
-            aimed = [each for each in up if self._target and each.loop is self._target.loop]
+            aimed = [candidate for candidate in up if self._target and candidate.loop is self._target.loop]
             service = self._rng.choice(aimed or up)
             return f"{service.name} {action(service)}"
 

@@ -66,7 +66,7 @@ class ApplicationHistory(ClusterHistory):
         session = int(self._settings()["group.consumer.session.timeout.ms"]) / 1000
         self._traffic = Traffic(self.simulator, session, self._faults.aim)
         self._traffic.before_produce = self._faults.strand
-        brokers = tuple((host(each), KAFKA_PORT) for each in self._context.bootstrap)
+        brokers = tuple((host(node_id), KAFKA_PORT) for node_id in self._context.bootstrap)
         self._environment = Environment(
             self._streams, self._traffic, self.timeline, brokers, self.plan.chance, self._fail
         )
@@ -97,8 +97,8 @@ class ApplicationHistory(ClusterHistory):
                 self._began = self.simulator.now
                 loop = ApplicationLoop(self._environment, "the test", TEST_MACHINE)
                 self._follow(loop.start(partial(main, self)))
-                for each in (loop, *(service.loop for service in self._faults.services.values())):
-                    each.report_forgotten_errors()
+                for checked_loop in (loop, *(service.loop for service in self._faults.services.values())):
+                    checked_loop.report_forgotten_errors()
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the root of all callbacks
             self._fail("a callback", error)
         return None if self._problem is None else self.timeline.report(self._problem)
@@ -106,7 +106,9 @@ class ApplicationHistory(ClusterHistory):
     def _follow(self, test: asyncio.Task[object]) -> None:
         deadline = self.simulator.now + self._options.timeout
         if not self.simulator.run(deadline, lambda: self._problem is not None or test.done()):
-            tasks = {"the test": test} | {each.name: each.task for each in self._faults.services.values()}
+            tasks = {"the test": test} | {
+                service.name: service.task for service in self._faults.services.values()
+            }
             self._problem = "\n".join(
                 [
                     f"the test did not finish in {self._options.timeout:g} virtual seconds\n",
@@ -151,9 +153,10 @@ class ApplicationHistory(ClusterHistory):
         for machine in self._machines.values():
             broker = None if machine.process is None else machine.process.broker
             if broker is not None:
-                for each in broker.context.shares.manager.summaries():
-                    if each.in_flight or each.backing_off or each.awaiting_dead_letter:
-                        yield f"queue {each.group_id} has unfinished tasks in {each.topic}-{each.partition}"
+                for summary in broker.context.shares.manager.summaries():
+                    if summary.in_flight or summary.backing_off or summary.awaiting_dead_letter:
+                        partition = f"{summary.topic}-{summary.partition}"
+                        yield f"queue {summary.group_id} has unfinished tasks in {partition}"
 
     # -- Simulation -------------------------------------------------------------------------------
 
@@ -211,9 +214,9 @@ class ApplicationHistory(ClusterHistory):
         """See `Simulation`."""
         known = self.image.topics.get(topic.name)
         partitions = [
-            TopicPartition(topic.name, each) for each in range(len(known.partitions) if known else 0)
+            TopicPartition(topic.name, index) for index in range(len(known.partitions) if known else 0)
         ]
-        values: dict[TopicPartition, list[V]] = {each: [] for each in partitions}
+        values: dict[TopicPartition, list[V]] = {partition: [] for partition in partitions}
         options = ConsumerOptions(committed_only=True)
         async with (
             ClusterClient(f"any-broker:{KAFKA_PORT}") as cluster,
@@ -221,12 +224,12 @@ class ApplicationHistory(ClusterHistory):
         ):
             ends = await consumer.offsets(partitions, LATEST)
             consumer.assign(await consumer.offsets(partitions, EARLIEST))
-            while any(consumer.positions[each] < ends[each] for each in partitions):
+            while any(consumer.positions[partition] < ends[partition] for partition in partitions):
                 for fetched in await consumer.poll():
                     place = fetched.partition
                     records = fetched.records
-                    await topic.prepare_decoding((), (each.value for each in records))
+                    await topic.prepare_decoding((), (record.value for record in records))
                     values[place] += [
-                        topic.decode_value(each.value, place.partition, each.offset) for each in records
+                        topic.decode_value(record.value, place.partition, record.offset) for record in records
                     ]
-        return [value for each in values.values() for value in each]
+        return [value for partition_values in values.values() for value in partition_values]

@@ -62,4 +62,4 @@ class Traffic:
 
 def _acknowledges(key: ApiKey, version: int, body: memoryview) -> bool:
     topics = decode_request(key, version, body).topics
-    return any(each.acknowledgement_batches for topic in topics for each in topic.partitions)
+    return any(partition.acknowledgement_batches for topic in topics for partition in topic.partitions)

@@ -51,7 +51,7 @@ def draw_trial(
         node = active_controller
         role = "controller"
     elif aim > 0.8 or disconnect is Disconnect.CLIENTS:
-        node = rng.choice([each for each in target.replicas if each != target.leader])
+        node = rng.choice([broker_id for broker_id in target.replicas if broker_id != target.leader])
         role = "follower"
     else:
         node = target.leader
@@ -65,7 +65,7 @@ def draw_trial(
         )
         return healthy >= min_isr and 2 * healthy > len(partition.replicas) and not is_hidden
 
-    probed = tuple(number for number, each in enumerate(partitions) if must_take_writes(each))
+    probed = tuple(number for number, state in enumerate(partitions) if must_take_writes(state))
     return DisconnectTrial(node, role, disconnect, probed)
 
 

@@ -64,7 +64,9 @@ class ChangingMachines(VoterChanges):
 
     def _running(self) -> dict[int, UUID | None]:
         """See `Faults`. A lost broker counts as down until its replicas are replaced."""
-        held = {each for entry in self._image().topics.partitions() for each in entry.partition.replicas}
+        held = {
+            broker_id for entry in self._image().topics.partitions() for broker_id in entry.partition.replicas
+        }
         return super()._running() | dict.fromkeys(held & self._gone)
 
     def quorum_problems(self) -> list[str]:
@@ -87,18 +89,20 @@ class ChangingMachines(VoterChanges):
             found.append(f"the voters are {voters}")
         if plan.acts or plan.outage or now - self._unchanged[1] < REST:
             found.append(f"the autopilot is not at rest: {plan}")
-        return found + [each.sentence for each in plan.obstacles if found]
+        return found + [obstacle.sentence for obstacle in plan.obstacles if found]
 
     def _misplaced(self, image: MetadataImage) -> list[str]:
-        drained = {each.broker_id for each in image.autopilot.drains}
+        drained = {drain.broker_id for drain in image.autopilot.drains}
         found = [
             f"{topic.name}-{number} is still on {partition.replicas}"
             for topic, number, partition in image.topics.partitions()
             if not (self._gone | drained).isdisjoint(partition.replicas)
         ]
-        if len({each.broker_id for each in image.active_brokers()} - drained) >= 3:
-            growing = (each for each in image.topics if grows(each) and each.origin is not TopicOrigin.GROWN)
-            found += [f"{each.name} has not grown" for each in growing]
+        if len({broker.broker_id for broker in image.active_brokers()} - drained) >= 3:
+            growing = (
+                topic for topic in image.topics if grows(topic) and topic.origin is not TopicOrigin.GROWN
+            )
+            found += [f"{topic.name} has not grown" for topic in growing]
         return found
 
     def _order_now(self, command: Command, name: str) -> None:
@@ -120,9 +124,9 @@ class ChangingMachines(VoterChanges):
 
     def _staying(self) -> list[Machine]:
         return [
-            each
-            for each in self._machines.values()
-            if not each.is_controller and each.node_id not in self._drained
+            machine
+            for machine in self._machines.values()
+            if not machine.is_controller and machine.node_id not in self._drained
         ]
 
     def _make_room(self) -> bool:
@@ -178,7 +182,7 @@ class ChangingMachines(VoterChanges):
     def _has_three_of_everything(self) -> bool:
         image = self._image()
         is_grown = all(topic.origin not in _BEFORE_GROWTH for topic in image.topics)
-        return is_grown and all(len(each.partition.isr) >= 3 for each in image.topics.partitions())
+        return is_grown and all(len(entry.partition.isr) >= 3 for entry in image.topics.partitions())
 
     def _lose(self, victim: Machine) -> str:
         self._gone.add(victim.node_id)

@@ -70,7 +70,9 @@ class FailingDirectories(OperatorFaults):
 
     def _running(self) -> dict[int, UUID | None]:
         """A broker with an offline directory counts as down."""
-        degraded = (each.node_id for each in self._disks if _offline(each) or each in self._to_replace)
+        degraded = (
+            machine.node_id for machine in self._disks if _offline(machine) or machine in self._to_replace
+        )
         return super()._running() | dict.fromkeys(degraded)
 
     def _restart_degraded(self) -> None:
@@ -96,7 +98,7 @@ class FailingDirectories(OperatorFaults):
     def _fail_directory(self) -> str | None:
         rng = self._rng
         up = self._brokers()
-        is_busy = self._kept_down or any(each.failing for each in self._disks.values())
+        is_busy = self._kept_down or any(storage.failing for storage in self._disks.values())
         if not up or is_busy or self._loss_budget.is_spent():
             return None
         victim = rng.choice(up)
@@ -133,7 +135,7 @@ class FailingDirectories(OperatorFaults):
 
     def _outage(self, last: Machine, directory: str, rng: random.Random) -> None:
         """Fail a directory of the last leader. The other brokers return with stale logs, and must wait."""
-        others = [each for each in self._brokers() if each is not last]
+        others = [machine for machine in self._brokers() if machine is not last]
 
         def fail() -> None:
             if self._healed:

@@ -57,7 +57,7 @@ class FullDisks(Faults):
 
     def _free(self, machine: Machine) -> None:
         if machine.process is not None and any(
-            each.is_full for each in machine.process.reserve.volumes.values()
+            volume.is_full for volume in machine.process.reserve.volumes.values()
         ):
             self.exercised["nodes that ran on a full disk"] += 1
         if not self._stays_full:

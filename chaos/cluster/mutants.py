@@ -73,7 +73,9 @@ _replication_settings = BrokerConfiguration.replication_settings
 def _settle_without_copies(
     assignment: ReplicaSets, in_sync: tuple[int, ...], _: int
 ) -> tuple[ReplicaSets, tuple[int, ...]]:
-    return ReplicaSets(assignment.target), tuple(each for each in in_sync if each in assignment.target)
+    return ReplicaSets(assignment.target), tuple(
+        broker_id for broker_id in in_sync if broker_id in assignment.target
+    )
 
 
 def _note_nothing(*_: object) -> None:

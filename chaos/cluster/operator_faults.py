@@ -99,7 +99,7 @@ class OperatorFaults(Faults):
         spares = brokers if rng.random() < 0.5 else ()
         await operator.reassign(
             {
-                name: [each for each in dict.fromkeys((*replicas, *spares)) if each != broker_id]
+                name: [other for other in dict.fromkeys((*replicas, *spares)) if other != broker_id]
                 for name, replicas in before.items()
             }
         )
@@ -121,7 +121,7 @@ class OperatorFaults(Faults):
     async def _let_lead(self, broker_id: int, assignment: ReplicaLists) -> None:
         def is_in_sync() -> bool:
             partitions = (self._image().topics.partition(*name) for name in assignment)
-            return all(each is not None and broker_id in each.isr for each in partitions)
+            return all(partition is not None and broker_id in partition.isr for partition in partitions)
 
         await self.operator.reassign(
             {name: list(dict.fromkeys((broker_id, *replicas))) for name, replicas in assignment.items()}
@@ -175,7 +175,7 @@ class OperatorFaults(Faults):
         async def job() -> None:
             await self.operator.configure(changes)
             await self.operator.wait(seconds)
-            await self.operator.configure({each: dict.fromkeys(keys) for each, keys in changes.items()})
+            await self.operator.configure({target: dict.fromkeys(keys) for target, keys in changes.items()})
 
         self._take_on(subject, job)
         return f"{changes[ALL_BROKERS]} {seconds:.1f}"

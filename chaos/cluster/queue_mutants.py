@@ -50,7 +50,7 @@ def _lock_briefly(self: SharePartition, run: Run, member: str, deadline: float) 
 
 
 def _skip_renewals(self: SharePartition, member: str, ranges: Sequence[Acknowledged], now: float) -> bool:
-    return _apply(self, member, [each for each in ranges if each[2] != RENEW], now)
+    return _apply(self, member, [acknowledged for acknowledged in ranges if acknowledged[2] != RENEW], now)
 
 
 def _await_no_claims(*_: object) -> None:
@@ -64,7 +64,7 @@ async def _send_nothing(*_: object) -> None:
 def _add_without_headers(self: DeadLetterReader, *args: Any) -> None:
     _add_dead_letter(self, *args)
     headers = self._dead_letters[-1].headers
-    headers[:] = [each for each in headers if each[0].startswith(PREFIX)]
+    headers[:] = [header for header in headers if header[0].startswith(PREFIX)]
 
 
 def _begin_uncommitted(self: StoredBatches, end: int, **_: bool) -> None:

@@ -132,7 +132,7 @@ class ClusterResult(NamedTuple):
     @property
     def kinds(self) -> tuple[str, ...]:
         """The kinds of faults that took place."""
-        return tuple(dict.fromkeys(each.split("#")[0] for each in self.faults))
+        return tuple(dict.fromkeys(fault.split("#")[0] for fault in self.faults))
 
 
 class PlannedHistory(Protocol):
@@ -311,7 +311,7 @@ class ClusterHistory:
             last = self._last()
             for client in last:
                 client.start()
-            self._await("the final read does not finish", 30.0, lambda: all(each.done for each in last))
+            self._await("the final read does not finish", 30.0, lambda: all(client.done for client in last))
         return check(self.recorder.events)
 
     def _have_clients_finished(self) -> bool:
@@ -383,8 +383,8 @@ class ClusterHistory:
         administrator.every = {kind: mean for kind, mean in self._rates.every.items() if self.plan.has(kind)}
         clients.append(administrator)
         clients += self._rare_clients()
-        self._clients = [each for each in clients if self.plan.has(each.name)]
-        self._faults.clients = [each.loop for each in self._clients]
+        self._clients = [client for client in clients if self.plan.has(client.name)]
+        self._faults.clients = [client.loop for client in self._clients]
         if isinstance(self._faults, OperatorFaults) and self._needs_operator():
             self._faults.operator = OperatorClient(self._context, OPERATOR)
             self._clients.append(self._faults.operator)
@@ -437,7 +437,7 @@ class ClusterHistory:
             self.simulator.callbacks_run,
             self.simulator.now - self.simulator.began,
             tuple(self._faults.happened),
-            tuple(each.name for each in self._clients),
+            tuple(client.name for client in self._clients),
             tuple(self._faults.exercised.items()),
         )
 
@@ -453,7 +453,7 @@ class ClusterHistory:
         """Check that writers gave up no record in a fault-free history."""
         if self._rates.every:
             return
-        writers = {each.name for each in self._clients if isinstance(each, Writer)}
+        writers = {client.name for client in self._clients if isinstance(client, Writer)}
         given_up = [
             event.record
             for event in self.recorder.events
@@ -505,9 +505,11 @@ class ClusterHistory:
         """The active controller, if its quorum can spare a voter."""
         processes = (machine.process for machine in self._machines.values())
         active = (
-            each.member.driver for each in processes if each and each.member and each.member.service.active
+            process.member.driver
+            for process in processes
+            if process and process.member and process.member.service.active
         )
-        return next((each.node_id for each in active if len(each.voters.ids) >= 3), None)
+        return next((driver.node_id for driver in active if len(driver.voters.ids) >= 3), None)
 
     def _inside(self, broker_id: int) -> AbstractContextManager[None]:
         process = self._machines[broker_id].process

@@ -41,14 +41,16 @@ class WatchedCluster:
 
     def serves(self) -> bool:
         """Whether all brokers serve clients."""
-        processes = (self.machines[each].process for each in self.brokers)
-        return all(each is not None and each.serving and not each.is_leaving for each in processes)
+        processes = (self.machines[broker_id].process for broker_id in self.brokers)
+        return all(
+            process is not None and process.serving and not process.is_leaving for process in processes
+        )
 
     def replicas(self, name: PartitionName) -> Iterator[LocalReplica]:
         """The partition's replicas on running brokers, the leader first."""
         topic = self.image.topics.by_name[name[0]]
         partition = topic.partitions[name[1]]
-        for broker_id in sorted(partition.replicas, key=lambda each: each != partition.leader):
+        for broker_id in sorted(partition.replicas, key=lambda broker_id: broker_id != partition.leader):
             if (broker := self.broker(broker_id)) is not None:
                 replica = broker.replicas.by_key((topic.topic_id.bytes, name[1]))
                 yield from () if replica is None else (replica,)

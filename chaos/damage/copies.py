@@ -54,7 +54,7 @@ class HarmedCopies:
 
     def is_harmed(self, broker_id: int, key: TopicIdPartition) -> bool:
         """Whether a copy may lack records."""
-        return any(each.broker_id == broker_id and each.key in (key, None) for each in self.harms)
+        return any(harm.broker_id == broker_id and harm.key in (key, None) for harm in self.harms)
 
     def node_of(self, broker_id: int) -> int:
         """The node whose machine runs the broker."""
@@ -63,14 +63,14 @@ class HarmedCopies:
     def may_harm(self, broker_id: int, key: TopicIdPartition | None = None) -> bool:
         """Whether the majority stays intact without this copy, or without all copies of this machine."""
         node = self.node_of(broker_id)
-        rivals = (each for each in self.harms if self.node_of(each.broker_id) != node)
-        if any(key is None or each.key in (key, None) for each in rivals):
+        rivals = (harm for harm in self.harms if self.node_of(harm.broker_id) != node)
+        if any(key is None or harm.key in (key, None) for harm in rivals):
             return False
         return all(
             len(set(partition.replicas) - set(partition.removing)) >= COPIES
             and self._has_copy_elsewhere(partition, node)
-            for each, partition in self._partitions()
-            if key in (each, None) and node in map(self.node_of, partition.replicas)
+            for partition_key, partition in self._partitions()
+            if key in (partition_key, None) and node in map(self.node_of, partition.replicas)
         )
 
     def _has_copy_elsewhere(self, partition: PartitionImage, node: int) -> bool:
@@ -89,7 +89,7 @@ class HarmedCopies:
     def forget_mended(self) -> int:
         """Forget the harm that is mended, and return its count."""
         before = len(self.harms)
-        self.harms = {each: None for each in self.harms if any(self.flaws([each]))}
+        self.harms = {harm: None for harm in self.harms if any(self.flaws([harm]))}
         return before - len(self.harms)
 
     def flaws(self, harms: Iterable[Harm]) -> Iterator[str]:
@@ -102,9 +102,11 @@ class HarmedCopies:
             elif process.broker is None or known.incarnation != process.incarnation or not known.active:
                 yield f"broker {broker_id} does not serve"
             else:
-                for each, partition in self._partitions():
-                    if key in (each, None) and broker_id in partition.replicas:
-                        yield from self._flaws(process, process.broker.replicas.by_key(each), partition)
+                for partition_key, partition in self._partitions():
+                    if key in (partition_key, None) and broker_id in partition.replicas:
+                        yield from self._flaws(
+                            process, process.broker.replicas.by_key(partition_key), partition
+                        )
 
     @staticmethod
     def _flaws(

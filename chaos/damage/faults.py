@@ -94,7 +94,7 @@ class DamageFaults(AllFaults):
         if is_healthy and process in self._originals and isinstance(error, BrokerSupersededError):
             raise ViolationError(f"a clone has made its healthy original exit: {error}")
         cause = next(
-            (each for each in storage_of(machine).damaged if is_refusal_of(kind_of(each), error)), ""
+            (path for path in storage_of(machine).damaged if is_refusal_of(kind_of(path), error)), ""
         )
         if machine in self.clones and (cause or isinstance(error, CopiedNodeError)):
             self._trace.note("refused", machine.host, error)
@@ -112,18 +112,18 @@ class DamageFaults(AllFaults):
 
     def _some_machine(self) -> list[Machine]:
         """The brokers of one machine. The machine is often the one that is harmed already."""
-        brokers = [each for each in self._machines.values() if not each.is_controller]
-        harmable = [each for each in brokers if self.copies.may_harm(each.node_id)]
+        brokers = [machine for machine in self._machines.values() if not machine.is_controller]
+        harmable = [machine for machine in brokers if self.copies.may_harm(machine.node_id)]
         node = self.copies.node_of(self._rng.choice(harmable or brokers).node_id)
-        return [each for each in brokers if self.copies.node_of(each.node_id) == node]
+        return [machine for machine in brokers if self.copies.node_of(machine.node_id) == node]
 
     def _harm_all(self, brokers: Sequence[Machine], what: str) -> bool:
         """Count all copies of these brokers as harmed, if the majority stays intact."""
         if not self.copies.may_harm(brokers[0].node_id):
             return False
-        for each in brokers:
-            self.copies.add(Harm(each.node_id, None))
-        self._trace.note("harm", [each.node_id for each in brokers], what)
+        for machine in brokers:
+            self.copies.add(Harm(machine.node_id, None))
+        self._trace.note("harm", [machine.node_id for machine in brokers], what)
         self.exercised[what] += 1
         return True
 
@@ -131,32 +131,36 @@ class DamageFaults(AllFaults):
         """Stop the machines, cleanly or not, and call `then` once all are down."""
 
         def look() -> None:
-            if self._healed or any(each not in self._kept_down for each in machines):
+            if self._healed or any(machine not in self._kept_down for machine in machines):
                 self._release_all(machines)
-            elif any(each.process for each in machines):
+            elif any(machine.process for machine in machines):
                 self._after(ROUND, look)
             else:
                 then()
 
         cleanly = rng.random() < 0.5
-        for each in machines:
-            self._keep_down(each, cleanly=cleanly)
+        for machine in machines:
+            self._keep_down(machine, cleanly=cleanly)
         look()
 
     def _release_all(self, machines: Sequence[Machine]) -> None:
-        for each in machines:
-            self._release(each)
+        for machine in machines:
+            self._release(machine)
 
     def _while_stopped(
         self, victims: Sequence[Machine], rng: random.Random, harm: Callable[[], object]
     ) -> str:
         """Stop the brokers of a machine, harm them, and start them. The other brokers may die before."""
-        others = [each for each in self._brokers() if each not in victims] if rng.random() < OUTAGES else []
+        others = (
+            [machine for machine in self._brokers() if machine not in victims]
+            if rng.random() < OUTAGES
+            else []
+        )
         rng.shuffle(others)
 
         def harm_and_start() -> None:
             harm()
-            for group in (victims, *([each] for each in others)):
+            for group in (victims, *([machine] for machine in others)):
                 self._after(rng.uniform(0.0, 2 * self._rates.down), self._release_all, group)
             self._promote(victims, rng)
 
@@ -170,7 +174,7 @@ class DamageFaults(AllFaults):
                 self._after(rng.uniform(0.0, OUTAGE_STEP[0]), stop, number + 1)
 
         stop(0)
-        return f"{[each.node_id for each in victims]} after {[each.node_id for each in others]}"
+        return f"{[machine.node_id for machine in victims]} after {[machine.node_id for machine in others]}"
 
     def _promote(self, victims: Sequence[Machine], rng: random.Random) -> None:
         if rng.random() < PROMOTIONS and "replicas" not in self._busy:
@@ -178,7 +182,7 @@ class DamageFaults(AllFaults):
             self._take_on("replicas", partial(self._let_lead, broker_id, self._replicas_on(broker_id)))
 
     def _kill_machine(self) -> str | None:
-        up = [each for each in self._some_machine() if each.process]
+        up = [machine for machine in self._some_machine() if machine.process]
         return self._end_all(up, power_lost=False) if up else None
 
     def _lose_power(self) -> str | None:
@@ -187,8 +191,8 @@ class DamageFaults(AllFaults):
 
         def lose_unsynced() -> None:
             if self._harm_all(brokers, "a machine lost power"):
-                for each in brokers:
-                    each.crash(power_lost=True)
+                for machine in brokers:
+                    machine.crash(power_lost=True)
 
         if rng.random() < 0.5:
             return None if self._kept_down else self._while_stopped(brokers, rng, lose_unsynced)
@@ -203,8 +207,8 @@ class DamageFaults(AllFaults):
 
         def empty() -> None:
             if self._harm_all(brokers, "a machine lost its disk"):
-                for each in brokers:
-                    each.replace_disk()
+                for machine in brokers:
+                    machine.replace_disk()
 
         return None if self._kept_down else self._while_stopped(brokers, self._rng, empty)
 
@@ -226,7 +230,7 @@ class DamageFaults(AllFaults):
         up = self._brokers()
         rng = self._rng
         rng.shuffle(up)
-        if (victim := next((each for each in up if self._damage(each, rng)), None)) is None:
+        if (victim := next((machine for machine in up if self._damage(machine, rng)), None)) is None:
             return None
         self._promote([victim], rng)
         return str(victim.node_id)
@@ -236,7 +240,7 @@ class DamageFaults(AllFaults):
         storage = storage_of(victim)
         harm = rng.choice(self._rates.harms or HARMS)
         owners = self._harmable_directories(victim.node_id)
-        paths = [each for each in self._eligible(victim) if directory_of(each) in owners]
+        paths = [file for file in self._eligible(victim) if directory_of(file) in owners]
         if (path := choose_file(storage, paths, harm, rng)) is None:
             return False
         kind = kind_of(path)
@@ -253,7 +257,7 @@ class DamageFaults(AllFaults):
 
     def _eligible(self, victim: Machine) -> list[str]:
         kinds = self._rates.rotting
-        return [each for each in storage_of(victim).paths() if not kinds or kind_of(each) in kinds]
+        return [path for path in storage_of(victim).paths() if not kinds or kind_of(path) in kinds]
 
     def _damage_file(self, victim: Machine, path: str, harm: str, rng: random.Random) -> None:
         kind = kind_of(path)
@@ -304,8 +308,8 @@ class DamageFaults(AllFaults):
         rng = self._rng
 
         def take() -> None:
-            images = {each: storage_of(each).image() for each in machines}
-            self._trace.note("image", [each.node_id for each in machines])
+            images = {machine: storage_of(machine).image() for machine in machines}
+            self._trace.note("image", [machine.node_id for machine in machines])
             self._after(rng.uniform(*IMAGE_AGE), lambda: self._healed or use(images))
 
         def take_and_start() -> None:
@@ -316,7 +320,7 @@ class DamageFaults(AllFaults):
             take()
         else:
             self._stop(machines, rng, take_and_start)
-        return str([each.node_id for each in machines])
+        return str([machine.node_id for machine in machines])
 
     def _revert(self) -> str | None:
         rng = self._rng
@@ -332,8 +336,8 @@ class DamageFaults(AllFaults):
         def revert_brokers(images: Images) -> None:
             def revert() -> None:
                 if self._harm_all(list(images), "a machine was reverted"):
-                    for each, image in images.items():
-                        put_back(each, image)
+                    for machine, image in images.items():
+                        put_back(machine, image)
 
             if not self._kept_down:
                 self._while_stopped(list(images), rng, revert)
@@ -378,7 +382,7 @@ class DamageFaults(AllFaults):
         """Boot a machine with a clock that is far off. The clock is corrected while the processes run."""
         rng = self._rng
         controllers = self._controllers()
-        if self._kept_down or any(each.clock.skew_ms for each in self._machines.values()):
+        if self._kept_down or any(machine.clock.skew_ms for machine in self._machines.values()):
             return None
         victims = [rng.choice(controllers)] if controllers and rng.random() < 0.2 else self._some_machine()
 
@@ -398,19 +402,19 @@ class DamageFaults(AllFaults):
 
     def _clock_jump(self) -> str | None:
         """Set the clock of a running machine far ahead, and correct the clock later."""
-        if any(each.clock.skew_ms for each in self._machines.values()):
+        if any(machine.clock.skew_ms for machine in self._machines.values()):
             return None
         victims = self._some_machine()
         self._set_clocks(victims, max(SKEWS_MS))
         self.exercised["a clock jumped ahead"] += 1
         self._after(self._rng.uniform(*WRONG_FOR), self._set_clocks, victims, 0)
-        return str([each.node_id for each in victims])
+        return str([machine.node_id for machine in victims])
 
     def _set_clocks(self, machines: Sequence[Machine], skew_ms: int) -> None:
-        for each in machines:
-            if each.clock.skew_ms != skew_ms:
-                each.clock.skew_ms = skew_ms
-                self._trace.note("clock", each.node_id, skew_ms)
+        for machine in machines:
+            if machine.clock.skew_ms != skew_ms:
+                machine.clock.skew_ms = skew_ms
+                self._trace.note("clock", machine.node_id, skew_ms)
 
 
 def put_back(machine: Machine, image: DiskImage) -> None:

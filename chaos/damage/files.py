@@ -32,8 +32,8 @@ def choose_file(
     kind = LOG if LOG in kinds and rng.random() < SEGMENT_SHARE else rng.choice(sorted(kinds))
     files = kinds[kind]
     if kind == LOG:  # each log has the same chance, and its first and last segment are special
-        directory = rng.choice(sorted({directory_of(each) for each in files}))
-        files = [each for each in files if directory_of(each) == directory]
+        directory = rng.choice(sorted({directory_of(path) for path in files}))
+        files = [path for path in files if directory_of(path) == directory]
         return rng.choice((files[0], files[-1], rng.choice(files), rng.choice(files)))
     return rng.choice(files)
 
@@ -55,7 +55,7 @@ def damage_file(storage: DamageableStorage, path: str, harm: str, rng: random.Ra
         size = rng.choice(starts or [0]) if rng.random() < 0.5 else rng.randrange(len(content))
         storage.shorten(path, size)
         return f"{harm} {path} from {len(content)} to {size}"
-    unchecked = {start + each for start in starts for each in _UNCHECKED}
+    unchecked = {start + distance for start in starts for distance in _UNCHECKED}
     while (byte := rng.randrange(len(content))) in unchecked:
         pass
     storage.rot(path, byte * 8 + rng.randrange(8))
@@ -66,8 +66,8 @@ def whole_batches(content: bytes) -> list[tuple[int, BatchHeader]]:
     """The position and the header of each batch before the first unreadable header."""
     found: list[tuple[int, BatchHeader]] = []
     with contextlib.suppress(KafkaError):
-        for each in headers(content):
-            found.append(each)  # noqa: PERF402 - the batches before an error count
+        for found_header in headers(content):
+            found.append(found_header)  # noqa: PERF402 - the batches before an error count
     return found
 
 

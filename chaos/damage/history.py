@@ -135,7 +135,7 @@ class DamageHistory(ClusterHistory):
 
     def _machine_of(self, replica: LocalReplica) -> Machine | None:
         candidates = (self._machines[replica.local_id], *self._faults.clones)
-        return next((each for each in candidates if _replica_on(each, replica.key) is replica), None)
+        return next((machine for machine in candidates if _replica_on(machine, replica.key) is replica), None)
 
     def _started_after_power_loss(self, partition: LocalReplica) -> bool | None:
         machine = self._machine_of(partition)
@@ -157,9 +157,9 @@ class DamageHistory(ClusterHistory):
         reader.start()
         self._await("a cluster with damaged files does not serve its records", 30.0, lambda: reader.done)
         self._context = replace(self._context, meets_corruption=False)
-        for broker_id in sorted({each.broker_id for each in copies.harms}):
-            harms = [each for each in copies.harms if each.broker_id == broker_id]
-            if any(each.unaware is self._machines[broker_id].process for each in harms):
+        for broker_id in sorted({harm.broker_id for harm in copies.harms}):
+            harms = [harm for harm in copies.harms if harm.broker_id == broker_id]
+            if any(harm.unaware is self._machines[broker_id].process for harm in harms):
                 self._faults.restart(broker_id)
         self._settle("the last harm", lambda: copies.flaws(copies.harms))
         super()._converge()

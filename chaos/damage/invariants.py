@@ -38,14 +38,20 @@ class DamageInvariants(ReplicationInvariants):
     def observe(self, partitions: Iterable[LocalReplica], *, after_power_loss: bool) -> None:
         """See `ReplicationInvariants`. No intact copy may lose its first records."""
         partitions = list(partitions)
-        for each in partitions:
-            directory = log_directory(each.topic, each.index)
-            if not self._may_be_appending(each):
-                self._cluster.storage(each).forget_appended(directory, each.log.end_offset)
-            self._log_ends[each.local_id, each.key] = each, each.log.end_offset
-            if each.log.start_offset and each.topic != SHARE_GROUP_STATE and not self._is_harmed(each):
-                raise ViolationError(f"an intact copy has deleted up to {each.log.start_offset}: {each!r}")
-            self._check_committed_end(each)
+        for replica in partitions:
+            directory = log_directory(replica.topic, replica.index)
+            if not self._may_be_appending(replica):
+                self._cluster.storage(replica).forget_appended(directory, replica.log.end_offset)
+            self._log_ends[replica.local_id, replica.key] = replica, replica.log.end_offset
+            if (
+                replica.log.start_offset
+                and replica.topic != SHARE_GROUP_STATE
+                and not self._is_harmed(replica)
+            ):
+                raise ViolationError(
+                    f"an intact copy has deleted up to {replica.log.start_offset}: {replica!r}"
+                )
+            self._check_committed_end(replica)
         super().observe(partitions, after_power_loss=after_power_loss)
 
     def _may_be_appending(self, replica: LocalReplica) -> bool:

@@ -91,5 +91,5 @@ class DamageableStorage(PowerLossStorage):
         """Return to a snapshot. No process may be running."""
         self.kill()
         self._files, self._directories, self._names, self.appended, self.damaged = deepcopy(image)
-        self._inodes = max([self._inodes, *(each.number for each in self._files.values())])
+        self._inodes = max([self._inodes, *(file.number for file in self._files.values())])
         self._count_used()

@@ -240,7 +240,7 @@ class StoppedReplica(ScriptedCluster):
 
     def _damages(self, broker: int) -> Iterator[Damage]:
         storage = storage_of(self._machines[broker])
-        paths = [each for each in storage.paths() if directory_of(each) == log_directory(TOPIC, 0)]
+        paths = [path for path in storage.paths() if directory_of(path) == log_directory(TOPIC, 0)]
         for path in (*paths, f"{LOG_DIR}/{RECOVERY_POINTS}"):
             content = storage.content(path) if storage.exists(path) else b""
             if content and path.endswith((LOG, RECOVERY_POINTS, *_STATE_FILES)):

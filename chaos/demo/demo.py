@@ -169,7 +169,11 @@ async def _inject_faults(run: DemoRun, faults: DemoFaults, watcher: ClusterClien
     await run.half.wait()
     await watcher.refresh([TOPIC])
     leader = await watcher.leader(TOPIC, 0)
-    led = [each.index for each in watcher.topics[TOPIC].partitions if each.leader == leader.node_id]
+    led = [
+        partition.index
+        for partition in watcher.topics[TOPIC].partitions
+        if partition.leader == leader.node_id
+    ]
     fault = await faults.kill(leader.node_id)
     run.faults.append((f"leader {leader.node_id} killed", fault, led))
     run.leader_dead.set()
@@ -180,7 +184,7 @@ async def _inject_faults(run: DemoRun, faults: DemoFaults, watcher: ClusterClien
     admin = Admin(watcher)
     controller = (await admin.quorum()).leader_id
     fault = await faults.kill(controller)
-    everything = [each.index for each in watcher.topics[TOPIC].partitions]
+    everything = [partition.index for partition in watcher.topics[TOPIC].partitions]
     run.faults.append((f"active controller {controller} killed", fault, everything))
     run.controller_dead.set()
     successor = await _until_another_is_active(admin, controller)
@@ -272,7 +276,7 @@ async def _watch(run: DemoRun, watcher: ClusterClient) -> None:
             with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
                 await watcher.refresh([TOPIC])
                 run.progress.partitions = watcher.topics[TOPIC].partitions
-                names = [TopicPartition(TOPIC, each.index) for each in run.progress.partitions]
+                names = [TopicPartition(TOPIC, partition.index) for partition in run.progress.partitions]
                 async with asyncio.timeout(0.5):
                     ends = await consumer.offsets(names, LATEST)
                 run.progress.high_watermarks = {name.partition: end for name, end in ends.items()}

@@ -70,7 +70,7 @@ class DemoFaults:
         active segments count: closed segments have the maximum size, so their size would block no write.
         """
         plan = self._cluster.plan
-        directory = plan.directory / next(each.name for each in plan.nodes if each.node_id == node_id)
+        directory = plan.directory / next(node.name for node in plan.nodes if node.node_id == node_id)
         last = {path.parent: path for path in sorted(directory.rglob("*.log"))}
         size = max((path.stat().st_size for path in last.values()), default=0)
         limit_files(self._cluster.processes[node_id].pid, size)

@@ -62,7 +62,7 @@ _SCALED = (
     *((module, "PIECE", PIECE) for module in (dirty_ranges, disk_waits)),
     (streams, "REPLY_BYTES", PIECE),
     (log_directories, "REPORTED_BYTES", 256),
-    (shortcuts, "PAUSES", tuple(each for each in shortcuts.PAUSES if each[0] is not broker)),
+    (shortcuts, "PAUSES", tuple(pause for pause in shortcuts.PAUSES if pause[0] is not broker)),
 )
 """Sizes to suit the small page cache. The brokers tick as often as real brokers."""
 
@@ -162,7 +162,7 @@ class DiskHistory(ClusterHistory):
         # to more than the bound. Where segments roll by time, the bound therefore holds for each record.
         partitions = range(self._shape.partitions)
         rolls_by_time = self._shape.roll is not None
-        for probed in [[each] for each in partitions] if rolls_by_time else [list(partitions)]:
+        for probed in [[index] for index in partitions] if rolls_by_time else [list(partitions)]:
             prober.probe(probed)
             self._await("a busy disk takes no small record", SESSION, prober.is_answered)
         if self.image.topics is not before:

@@ -101,6 +101,8 @@ def _outages(scene: Scene) -> Iterator[Unavailability]:
 
 
 def _elections(scene: Scene) -> Iterator[ReportedElection]:
-    for each in scene.watcher.elections:
-        what = "controller" if each.what == CONTROLLER else "partition"
-        yield ReportedElection(each.at - scene.began, what, f"{each.what}: {each.before} → {each.after}")
+    for election in scene.watcher.elections:
+        what = "controller" if election.what == CONTROLLER else "partition"
+        yield ReportedElection(
+            election.at - scene.began, what, f"{election.what}: {election.before} → {election.after}"
+        )

@@ -100,7 +100,7 @@ def _broken(present: str) -> Text:
 
 def _leaders(watcher: RunWatcher) -> Text:
     leads = Counter(partition.leader for partition in watcher.partitions.values())
-    behind = sum(len(each.isr) < len(each.replicas) for each in watcher.partitions.values())
+    behind = sum(len(partition.isr) < len(partition.replicas) for partition in watcher.partitions.values())
     headless = leads.pop(-1, 0)
     shares = "  ".join(f"{node_id}: {count}" for node_id, count in sorted(leads.items()))
     return Text.assemble(
@@ -116,9 +116,15 @@ def _clients(observations: Observations) -> Table:
         table.add_column(
             column, justify="left" if column in ("client", "last note") else "right", no_wrap=True
         )
-    for name, each in sorted(observations.clients.items()):
-        numbers = (each.sent, each.acknowledged, each.unknown, each.read, each.committed + each.aborted)
-        table.add_row(name, *(f"{number:,}" if number else "" for number in numbers), each.last_note[:50])
+    for name, counts in sorted(observations.clients.items()):
+        numbers = (
+            counts.sent,
+            counts.acknowledged,
+            counts.unknown,
+            counts.read,
+            counts.committed + counts.aborted,
+        )
+        table.add_row(name, *(f"{number:,}" if number else "" for number in numbers), counts.last_note[:50])
     return table
 
 
@@ -126,10 +132,11 @@ def _events(scene: Scene) -> list[Text]:
     faults = [Text(describe(fault, scene.began)) for fault in scene.schedule.faults[-LAST_FAULTS:]]
     elections = [
         Text(
-            f"{each.at - scene.began:7.1f} s  {_election(each.what)} {each.before} → {each.after}",
+            f"{election.at - scene.began:7.1f} s  {_election(election.what)} "
+            f"{election.before} → {election.after}",
             style="dim",
         )
-        for each in scene.watcher.elections[-LAST_ELECTIONS:]
+        for election in scene.watcher.elections[-LAST_ELECTIONS:]
     ]
     return faults + elections
 

@@ -61,9 +61,9 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
 def _by_library(run: Run, scene: Scene) -> Iterator[str]:
     """Summarise by library. A client's name ends with its library and an optional number."""
     for library in run.options.libraries:
-        counts = [each for name, each in scene.observations.clients.items() if library in name.split("-")]
-        acknowledged = sum(each.acknowledged for each in counts)
-        read = sum(each.read for each in counts)
+        counts = [client for name, client in scene.observations.clients.items() if library in name.split("-")]
+        acknowledged = sum(client.acknowledged for client in counts)
+        read = sum(client.read for client in counts)
         yield f"  {library:<14}{acknowledged:>12,} acknowledged {read:>12,} read"
 
 

@@ -60,25 +60,31 @@ class JudgedTask:
 
     def answered(self, session: JudgedSession, at: float, outcome: Outcome) -> None:
         """Note the response to a session's oldest open attempt. Raises ValueError if there is no attempt."""
-        attempt = next((each for each in self.attempts if each.session is session and each.at == inf), None)
+        attempt = next(
+            (pending for pending in self.attempts if pending.session is session and pending.at == inf), None
+        )
         if attempt is None:
             raise ValueError(f"{session.client} got a response to an acknowledgement that was not sent")
         attempt.at = at
         attempt.outcome = outcome
-        attempt.delivery = next((each for each in reversed(self.deliveries) if each.session is session), None)
+        attempt.delivery = next(
+            (delivery for delivery in reversed(self.deliveries) if delivery.session is session), None
+        )
 
     def anomalies(self, queue: QueueDeclared, *, is_drained: bool) -> Iterator[tuple[Anomaly, str]]:
         """The anomalies of the deliveries and dead letters. A drained queue has no unread dead letter."""
-        confirmed = [each for each in self.attempts if each.outcome is Outcome.ACKNOWLEDGED]
+        confirmed = [attempt for attempt in self.attempts if attempt.outcome is Outcome.ACKNOWLEDGED]
         for delivery in self.deliveries:
-            earlier = [each for each in confirmed if each.at < delivery.began]
+            earlier = [attempt for attempt in confirmed if attempt.at < delivery.began]
             yield from _after(earlier, delivery, queue.attempts)
         if len(self.runs) > 1:
-            runs = (f"on {each.client} at {each.at:.3f} s" for each in self.runs)
+            runs = (f"on {run.client} at {run.at:.3f} s" for run in self.runs)
             yield Anomaly.RAN_TWICE, f"began {' and '.join(runs)}"
         if len(self.deliveries) > 1:
             may_be_exhausted = not is_drained or any(count >= queue.attempts for count in self.dead_letters)
-            owned = [] if may_be_exhausted else [each for each in confirmed if self._is_first_end(each)]
+            owned = (
+                [] if may_be_exhausted else [attempt for attempt in confirmed if self._is_first_end(attempt)]
+            )
             yield from self._overlaps(owned, queue.lock)
         if self.dead_letters and min(self.dead_letters) < queue.attempts and not self._may_be(Verdict.REJECT):
             text = f"has a dead letter after {min(self.dead_letters)} of {queue.attempts} deliveries"
@@ -94,21 +100,23 @@ class JudgedTask:
         return Anomaly.ABANDONED_TASK, text
 
     def _may_be(self, verdict: Verdict) -> bool:
-        return any(each.verdict is verdict and each.outcome is not Outcome.REFUSED for each in self.attempts)
+        return any(
+            attempt.verdict is verdict and attempt.outcome is not Outcome.REFUSED for attempt in self.attempts
+        )
 
     def _is_first_end(self, attempt: Attempt) -> bool:
         """Whether no other acknowledgement can have moved the start offset past the record before."""
         return not any(
-            each is not attempt
-            and each.verdict in _FINISHING
-            and each.outcome is not Outcome.REFUSED
-            and each.began <= attempt.at
-            for each in self.attempts
+            other is not attempt
+            and other.verdict in _FINISHING
+            and other.outcome is not Outcome.REFUSED
+            and other.began <= attempt.at
+            for other in self.attempts
         )
 
     def _overlaps(self, owned: list[Attempt], lock: float) -> Iterator[tuple[Anomaly, str]]:
         """Compare the locks of each broker. A deposed leader's locks are void, but it may not know that."""
-        until = {each: self._held_until(each, owned, lock) for each in self.deliveries}
+        until = {delivery: self._held_until(delivery, owned, lock) for delivery in self.deliveries}
         for one, other in combinations(self.deliveries, 2):
             if one.broker == other.broker and until[one] > other.at and until[other] > one.at:
                 holder = f"{one.session.client} held its lock from {one.at:.3f} s to {until[one]:.3f} s"
@@ -116,25 +124,30 @@ class JudgedTask:
 
     def _held_until(self, delivery: JudgedDelivery, owned: list[Attempt], lock: float) -> float:
         """A time before which the lock has certainly not ended. `owned` were confirmed to an owner."""
-        own = [each for each in owned if each.delivery is delivery and each.began >= delivery.at]
-        renewed = max([delivery.began, *(each.began for each in own if each.verdict is Verdict.RENEW)])
+        own = [attempt for attempt in owned if attempt.delivery is delivery and attempt.began >= delivery.at]
+        renewed = max(
+            [delivery.began, *(attempt.began for attempt in own if attempt.verdict is Verdict.RENEW)]
+        )
         given_up = (
-            each.began
-            for each in self.attempts
-            if each.session is delivery.session
-            and each.verdict is not Verdict.RENEW
-            and each.at > delivery.at
+            attempt.began
+            for attempt in self.attempts
+            if attempt.session is delivery.session
+            and attempt.verdict is not Verdict.RENEW
+            and attempt.at > delivery.at
         )
         promised = min(renewed + lock, delivery.session.intact_until, min(given_up, default=inf))
-        return max(delivery.began, promised, *(each.began for each in own))
+        return max(delivery.began, promised, *(attempt.began for attempt in own))
 
 
 def _after(confirmed: list[Attempt], delivery: JudgedDelivery, limit: int) -> Iterator[tuple[Anomaly, str]]:
     """The anomaly of a delivery whose fetch began after these acknowledgements were confirmed."""
     came = f"went to {delivery.session.client} from broker {delivery.broker} at {delivery.at:.3f} s"
-    released = (each.delivery for each in confirmed if each.verdict is Verdict.RELEASE)
-    counted = max((each.count for each in released if each is not None), default=0)
-    if (end := next((each for each in confirmed if each.verdict in _FINISHING), None)) is not None:
+    released = (attempt.delivery for attempt in confirmed if attempt.verdict is Verdict.RELEASE)
+    counted = max(
+        (released_delivery.count for released_delivery in released if released_delivery is not None),
+        default=0,
+    )
+    if (end := next((attempt for attempt in confirmed if attempt.verdict in _FINISHING), None)) is not None:
         text = f"the {end.verdict.value} of {end.session.client} was confirmed at {end.at:.3f} s"
         yield Anomaly.RETURNED_TASK, f"{came}; {text}"
     elif not counted < delivery.count <= limit:

@@ -166,9 +166,11 @@ class Findings:
 
     def copy(self) -> Findings:
         """An independent copy."""
-        return Findings(Counter(self.counts), {kind: list(each) for kind, each in self.examples.items()})
+        return Findings(
+            Counter(self.counts), {kind: list(examples) for kind, examples in self.examples.items()}
+        )
 
     def judgement(self, totals: Totals) -> Judgement:
         """A snapshot of the findings so far."""
-        examples = {kind: tuple(each) for kind, each in self.examples.items()}
+        examples = {kind: tuple(texts) for kind, texts in self.examples.items()}
         return Judgement(dict(self.counts), totals, examples)

@@ -48,7 +48,7 @@ class _Queue:
         """The offset from which the group owes each record an end."""
         if self.settings.from_first:
             return 0
-        starts = (each.offset for each in self.starts[index] if each.offset >= 0)
+        starts = (start.offset for start in self.starts[index] if start.offset >= 0)
         return min((*starts, *self.tasks[index]), default=inf)
 
 
@@ -102,7 +102,7 @@ class Queues:
 
     def _read_dead_letters(self, queue: _Queue, event: LettersRead) -> None:
         self._read(
-            queue, event._replace(records=tuple(each for each in event.records if each.record != MISSING))
+            queue, event._replace(records=tuple(read for read in event.records if read.record != MISSING))
         )
         for read, count in zip(event.records, event.counts, strict=True):
             queue.tasks[read.partition][read.offset].dead_letters.append(count)
@@ -149,8 +149,8 @@ class Queues:
 def _below_start(
     tasks: dict[int, JudgedTask], starts: list[StartFetched]
 ) -> Iterator[tuple[int, tuple[Anomaly, str]]]:
-    times = [each.at for each in starts]
-    highest = [-1, *accumulate((each.offset for each in starts), max)]
+    times = [fetched.at for fetched in starts]
+    highest = [-1, *accumulate((fetched.offset for fetched in starts), max)]
     for offset, task in tasks.items():
         for delivery in task.deliveries:
             if offset < (start := highest[bisect_left(times, delivery.began)]):

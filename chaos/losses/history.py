@@ -76,14 +76,14 @@ class LossHistory(ApplicationHistory):
         if not is_rot:  # the workers would finish the batch first
             self.service(self._work, instances=rng.choice((1, 2)))
         await asyncio.sleep(rng.uniform(3.0, 6.0))
-        paused = [each.loop for each in self._faults.services.values() if rng.random() < PAUSES]
-        for each in paused:
-            each.pause()
+        paused = [service.loop for service in self._faults.services.values() if rng.random() < PAUSES]
+        for paused_loop in paused:
+            paused_loop.pause()
         self._soon(self._lose)
         await asyncio.sleep(1.0)
         await self._send_burst()
-        for each in paused:
-            each.resume()
+        for paused_loop in paused:
+            paused_loop.resume()
         if is_rot:
             self.service(self._work)
         elif rng.random() < STRIKES:
@@ -123,7 +123,7 @@ class LossHistory(ApplicationHistory):
     def _lose(self) -> None:
         self._faults.happened.append(f"lose-{self._loss}#0")
         self.timeline.event(f"the {self._loss} is lost")
-        brokers = [each for each in self._machines.values() if not each.is_controller]
+        brokers = [machine for machine in self._machines.values() if not machine.is_controller]
         offset = self._rng.choice(list(self._owed.values()))
         if self._loss == ROTTEN_BATCH:
             for storage, position in _batches_at(brokers, offset):
@@ -139,7 +139,7 @@ class LossHistory(ApplicationHistory):
             self._excuse(range(offset, max(self._owed.values()) + 1))
         elif self._loss == LOST_STATE:
             for storage in map(storage_of, brokers):
-                for path in [each for each in storage.paths() if f"/{SHARE_GROUP_STATE}-" in each]:
+                for path in [path for path in storage.paths() if f"/{SHARE_GROUP_STATE}-" in path]:
                     storage.remove_for_good(path)
         else:
             for machine in victims:
@@ -168,11 +168,12 @@ class LossHistory(ApplicationHistory):
 
     def _state_size(self) -> int:
         """The records of all queues' states."""
-        entries = (each for each in self.image.topics.partitions() if each.topic.name == SHARE_GROUP_STATE)
+        entries = (entry for entry in self.image.topics.partitions() if entry.topic.name == SHARE_GROUP_STATE)
         leaders = (
-            self.replica(each.partition.leader, (each.topic.topic_id.bytes, each.number)) for each in entries
+            self.replica(entry.partition.leader, (entry.topic.topic_id.bytes, entry.number))
+            for entry in entries
         )
-        return sum(each.log.end_offset for each in leaders if each is not None)
+        return sum(leader.log.end_offset for leader in leaders if leader is not None)
 
 
 def _batches_at(brokers: Collection[Machine], offset: int) -> Iterator[tuple[DamageableStorage, int]]:

@@ -156,8 +156,8 @@ class OperationsHistory(ClusterHistory):
 
     def _large_logs_are_gone(self) -> bool:
         return not any(
-            each.storage.exists(f"{LOG_DIR}/{LARGE_NAME}-{index}")
-            for each in self._brokers()
+            machine.storage.exists(f"{LOG_DIR}/{LARGE_NAME}-{index}")
+            for machine in self._brokers()
             for index in range(HUGE)
         )
 

@@ -70,7 +70,7 @@ class ChangingVoters:
         if committed is not None:
             for node, driver in self._running():
                 if driver.status().leader_id is None and committed is not None:
-                    addresses = {each: self.context.address_of(each) for each in committed.ids}
+                    addresses = {node_id: self.context.address_of(node_id) for node_id in committed.ids}
                     node.do(partial(driver.suggest, addresses))
         self._later(_RETRY if committed is None else _BOOTSTRAP, self._bootstrap)
 
@@ -89,7 +89,7 @@ class ChangingVoters:
     def _request(self, node: SimulatedNode, driver: QuorumDriver) -> None:
         rng = self.context.rng
         voters = driver.voters
-        learners = [Voter(each.node_id, each.directory_id) for each in driver.status().learners]
+        learners = [Voter(learner.node_id, learner.directory_id) for learner in driver.status().learners]
         if learners and rng.random() < 0.7:
             chosen = rng.choice(learners)
             if (predecessor := voters.get(chosen.node_id)) is None:
@@ -106,7 +106,9 @@ class ChangingVoters:
 
     def _has_intact_majority(self, sets: Iterable[VoterSet], *also_lost: UUID) -> bool:
         lost = self._lost.union(also_lost)
-        return all(sum(each.directory_id not in lost for each in one.voters) >= one.majority for one in sets)
+        return all(
+            sum(voter.directory_id not in lost for voter in one.voters) >= one.majority for one in sets
+        )
 
     # Faults.
 
@@ -149,7 +151,10 @@ class ChangingVoters:
             node.node_id == 1
             and node.driver is not None
             and len(node.driver.identity.fixed_voters) > 1
-            and all(each.driver is not None and self._is_durably_dynamic(each.driver) for each in self._nodes)
+            and all(
+                simulated.driver is not None and self._is_durably_dynamic(simulated.driver)
+                for simulated in self._nodes
+            )
         )
 
     @staticmethod

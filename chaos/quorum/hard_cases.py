@@ -68,7 +68,7 @@ class HardCases:
 
     def _note_commit(self, log: Journal, committed: int, term: int) -> None:
         self._committed = max(self._committed, committed)
-        for entry in [each for each in self._on_majority if log.first_index <= each[0] <= committed]:
+        for entry in [entry for entry in self._on_majority if log.first_index <= entry[0] <= committed]:
             self._on_majority.remove(entry)
             if not has_entry(log, *entry):
                 self._met.add((OLD_ENTRY_REPLACED, term))
@@ -82,8 +82,11 @@ class HardCases:
             entry = index, log.term_at(index)
             if entry[1] == term:
                 break
-            logs = (self._logs[each] for each in voters.ids if each in self._logs)
-            if sum(index <= each.synced_index and has_entry(each, *entry) for each in logs) < voters.majority:
+            logs = (self._logs[node_id] for node_id in voters.ids if node_id in self._logs)
+            if (
+                sum(index <= voter_log.synced_index and has_entry(voter_log, *entry) for voter_log in logs)
+                < voters.majority
+            ):
                 break
             found = entry
         return found

@@ -61,7 +61,9 @@ class Mistakes:
         _stop(self._nodes)
         network = self._context.network
         context = replace(self._context, invariants=QuorumInvariants(first_number=1 << 32))
-        strangers = [SimulatedNode(context, QuorumConfig(each, voters), DiskConditions()) for each in empty]
+        strangers = [
+            SimulatedNode(context, QuorumConfig(node_id, voters), DiskConditions()) for node_id in empty
+        ]
         watched = network.on_send
         network.on_send = lambda *_: None  # strangers vote under the same ids
         for stranger in strangers:

@@ -62,8 +62,8 @@ class ShortTerms:
         while inherited > log.first_index and log.term_at(inherited) == self._term:
             inherited -= 1
         old_entry = inherited, log.term_at(inherited)
-        others = {node_id: each for node_id, each in self._drivers().items() if each is not leader}
-        rivals = [node_id for node_id, each in others.items() if each.log.last_term > old_entry[1]]
+        others = {node_id: driver for node_id, driver in self._drivers().items() if driver is not leader}
+        rivals = [node_id for node_id, driver in others.items() if driver.log.last_term > old_entry[1]]
         if rivals and rng.random() < 0.7:
             self._spread_only(old_entry, node.node_id, others, rivals)
         elif not self._former_leaders or rng.random() < 0.6:
@@ -97,7 +97,7 @@ class ShortTerms:
 
     def _cut_off_with_minority(self, leader: int, voters: Collection[int]) -> None:
         """The minority goes on acknowledging entries that can never be committed."""
-        followers = [each for each in voters if each != leader]
+        followers = [voter for voter in voters if voter != leader]
         inside = [leader, *self._rng.sample(followers, max(0, len(followers) // 2 - 1))]
         for one in inside:
             for other in self._nodes:

@@ -99,8 +99,11 @@ class VoterInvariants:
             return
         if self.has_replaced(leader, voters):
             raise InvariantError(f"node {leader} leads term {term}, and is no voter")
-        others = [each for each in voters.voters if each.node_id != leader]
-        if 1 + sum(self._votes.get((each.directory_id, term)) == leader for each in others) < voters.majority:
+        others = [voter for voter in voters.voters if voter.node_id != leader]
+        if (
+            1 + sum(self._votes.get((voter.directory_id, term)) == leader for voter in others)
+            < voters.majority
+        ):
             raise InvariantError(f"node {leader} leads term {term} without a majority of {voters.ids}")
 
     def _check_change(self, leader: int, seen: _Seen, term: int) -> None:
@@ -118,14 +121,16 @@ class VoterInvariants:
         """The commit may be counted in the set before this event, unless it includes a later set."""
         index = seen.driver.applied_index
         log = seen.driver.log
-        for each in (seen.voters, seen.driver.voters) if voters is None else (voters,):
-            logs = [self._drivers[voter.directory_id].log for voter in each.voters if each.is_dynamic]
+        for voter_set in (seen.voters, seen.driver.voters) if voters is None else (voters,):
+            logs = [
+                self._drivers[voter.directory_id].log for voter in voter_set.voters if voter_set.is_dynamic
+            ]
             holders = sum(
                 index <= other.synced_index
                 and (index < other.first_index or other.term_at(index) == log.term_at(index))
                 for other in logs
             )
-            if holders >= each.majority or not each.is_dynamic:
+            if holders >= voter_set.majority or not voter_set.is_dynamic:
                 return
         raise InvariantError(f"node {leader} committed entry {index} without a majority of the voters")
 

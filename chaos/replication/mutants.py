@@ -187,12 +187,12 @@ def _sent_is_acknowledged(self: _Fetching, entry: FetchedPartition) -> None:
 def _apply_anywhere(
     self: ReplicaFetcher, reply: ReplicaFetchReply, payload: memoryview, now: float
 ) -> LogSteps[None]:
-    entries = [replace(each, offset=-1, next_offset=-1) for each in reply.partitions]
-    for each in entries:
-        if each.key in self.partitions and each.key not in self._asked and not each.error:
-            self._ask(self.partitions[each.key], [], now)
-        if each.key in self._asked:
-            self._asked[each.key].offset = self.partitions[each.key].log.end_offset
+    entries = [replace(entry, offset=-1, next_offset=-1) for entry in reply.partitions]
+    for entry in entries:
+        if entry.key in self.partitions and entry.key not in self._asked and not entry.error:
+            self._ask(self.partitions[entry.key], [], now)
+        if entry.key in self._asked:
+            self._asked[entry.key].offset = self.partitions[entry.key].log.end_offset
     return _apply_steps(self, replace(reply, partitions=entries, session_epoch=sys.maxsize), payload, now)
 
 

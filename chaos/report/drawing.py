@@ -125,19 +125,19 @@ def _draw_time(axes: Sequence[Axes], record: RunRecord, palette: Palette) -> Non
     """Draw the time axes and shade outages across all panels."""
     end = length_of(record)
     step = next((step for step in TIME_STEPS if end / step <= 12), end / 10)
-    for each in axes:
-        each.set_xlim(0, end)
-        each.xaxis.set_major_locator(MultipleLocator(step))
-        each.xaxis.set_major_formatter(FuncFormatter(lambda value, _: clock_text(value, step)))
-        each.tick_params(which="both", color=palette.grid, labelcolor=palette.faint, length=3)
-        each.grid(True, axis="x", color=palette.grid, linewidth=0.8)
-        each.set_axisbelow(True)
-        for spine in each.spines.values():
+    for panel in axes:
+        panel.set_xlim(0, end)
+        panel.xaxis.set_major_locator(MultipleLocator(step))
+        panel.xaxis.set_major_formatter(FuncFormatter(lambda value, _: clock_text(value, step)))
+        panel.tick_params(which="both", color=palette.grid, labelcolor=palette.faint, length=3)
+        panel.grid(True, axis="x", color=palette.grid, linewidth=0.8)
+        panel.set_axisbelow(True)
+        for spine in panel.spines.values():
             spine.set_color(palette.grid)
         shades = [(window.start, max(window.end - window.start, end / 1000)) for window in record.unavailable]
-        whole = each.get_xaxis_transform()
+        whole = panel.get_xaxis_transform()
         style: Any = {"color": palette.red, "alpha": 0.13, "linewidth": 0, "zorder": 0.4}
-        each.broken_barh(shades, (0, 1), transform=whole, **style)
+        panel.broken_barh(shades, (0, 1), transform=whole, **style)
 
 
 def _draw_legend(figure: Figure, colours: Mapping[str, str], palette: Palette, height: float) -> None:

@@ -72,7 +72,7 @@ def _anomalies(judgement: Judgement | None) -> str:
     if judgement is None:
         return ""
     rows = []
-    for kind in sorted(Anomaly, key=lambda each: -judgement.count(each)):
+    for kind in sorted(Anomaly, key=lambda anomaly: -judgement.count(anomaly)):
         if count := judgement.count(kind):
             examples = "".join(f"<li>{escape(text)}</li>" for text in judgement.examples.get(kind, ()))
             cells = f"{escape(kind.value)}<ul>{examples}</ul>"
@@ -97,12 +97,12 @@ def _faults(record: RunRecord) -> str:
 
 
 def _silences(record: RunRecord) -> str:
-    rows = [(f"{each.start:.2f}", f"{each.end - each.start:.2f}", each.text) for each in record.unavailable]
+    rows = [(f"{gap.start:.2f}", f"{gap.end - gap.start:.2f}", gap.text) for gap in record.unavailable]
     return _list("Unavailability", ("at, s", "for, s", ""), rows)
 
 
 def _elections(record: RunRecord) -> str:
-    rows = [(f"{each.at:.2f}", each.what, each.text) for each in record.elections]
+    rows = [(f"{election.at:.2f}", election.what, election.text) for election in record.elections]
     return _list("Elections", ("at, s", "what", ""), rows)
 
 

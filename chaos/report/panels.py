@@ -98,7 +98,7 @@ def draw_faults(axes: Axes, record: RunRecord, lanes: Sequence[str], palette: Pa
     silence = len(lanes) + 1
     times = [election.at for election in record.elections]
     axes.plot(times, [elections] * len(times), "|", color=palette.ink, markersize=9, markeredgewidth=1.2)
-    windows = [(each.start, max(each.end - each.start, shortest / 3)) for each in record.unavailable]
+    windows = [(gap.start, max(gap.end - gap.start, shortest / 3)) for gap in record.unavailable]
     axes.broken_barh(windows, (silence - BAR / 2, BAR), color=palette.red, linewidth=0)
     axes.set_ylim(len(lanes) + 1.6, -0.6)
     axes.set_yticks(range(len(lanes) + 2), [*map(shortened, lanes), "elections", "unavailable"])

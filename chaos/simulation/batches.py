@@ -50,7 +50,7 @@ def corrupt(storage: MemoryStorage, batch: BatchOnDisk, rng: random.Random, *, w
     undetected = set(_BASE_OFFSET if was_killed or batch.is_newest else ())
     if was_killed:
         undetected.update(_LEADER_EPOCH)
-    byte = rng.choice([each for each in range(batch.size) if each not in undetected])
+    byte = rng.choice([position for position in range(batch.size) if position not in undetected])
     bit = (batch.position + byte) * 8 + rng.randrange(8)
     storage.flip_bit(batch.path, bit)
     return f"{batch.path} {bit}"

@@ -47,7 +47,7 @@ class Edit:
             raise MisfitError(f"{self.function} lacks {self.right!r}. Adapt the planted bug.")
         edited = Path(path).read_text("utf-8").replace(source, source.replace(self.right, self.wrong))
         codes = _nested(compile(edited, path, "exec"))
-        return function, next(each for each in codes if each.co_qualname == function.__qualname__)
+        return function, next(code for code in codes if code.co_qualname == function.__qualname__)
 
 
 def _nested(code: CodeType) -> Iterator[CodeType]:
@@ -69,13 +69,13 @@ class Mutant:
     def applied(self) -> Iterator[None]:
         """Plant the bug inside the block. Raises MisfitError."""
         with ExitStack() as undo:
-            for each in self.replacements:
-                if isinstance(each, Edit):
-                    function, code = each.compiled()
+            for replacement in self.replacements:
+                if isinstance(replacement, Edit):
+                    function, code = replacement.compiled()
                     undo.callback(setattr, function, "__code__", function.__code__)
                     function.__code__ = code
                 else:
-                    undo.enter_context(replaced([each]))
+                    undo.enter_context(replaced([replacement]))
             yield
 
 

@@ -93,7 +93,8 @@ class WindowsDisk:
         parent = self._stored(parent)
         lower = name.lower()
         name = next(
-            (each for each in MemoryStorage.list(self._memory, parent) if each.lower() == lower), name
+            (sibling for sibling in MemoryStorage.list(self._memory, parent) if sibling.lower() == lower),
+            name,
         )
         return f"{parent}/{name}" if parent else name
 

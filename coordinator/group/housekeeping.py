@@ -107,7 +107,7 @@ class Housekeeping:
 
     def _first(self, keys: Iterable[OffsetKey]) -> tuple[list[OffsetKey], bool]:
         """The keys whose tombstones fit into one decision, and whether more remain."""
-        found, more = first_part(keys, lambda each: tombstone_size(each.group_id, each.topic), self._room())
+        found, more = first_part(keys, lambda key: tombstone_size(key.group_id, key.topic), self._room())
         if found and found[0] == self._last_tombstoned:
             return [], False  # the tombstone was rejected: the topic's size limit has shrunk
         self._last_tombstoned = found[0] if found else None
@@ -191,7 +191,7 @@ class Housekeeping:
         """Delete an empty group with its offsets. The reply is False if the offsets need another call."""
         keys, more = first_part(
             self._offsets.keys_of(group_id),
-            lambda each: tombstone_size(each.group_id, each.topic),
+            lambda key: tombstone_size(key.group_id, key.topic),
             self._room(),
         )
         out = Effects()

@@ -233,7 +233,7 @@ class Offsets:
         codes = (ErrorCode.NONE,) * len(command.offsets)
         if any(map(_metadata_of, valid)):
             codes = tuple(map(self._metadata_error, valid))
-            valid = tuple(each for each, code in zip(valid, codes, strict=True) if not code)
+            valid = tuple(offset for offset, code in zip(valid, codes, strict=True) if not code)
         runs = []
         for topic, of_topic in groupby(valid, _topic_of):
             offsets = list(of_topic)
@@ -255,7 +255,9 @@ class Offsets:
         found = []
         for topic, partitions in self._groups.get(group_id, {}).items():
             present = tuple(
-                each for each, it in partitions.items() if not self._is_of_earlier_topic(topic, it)
+                partition
+                for partition, committed in partitions.items()
+                if not self._is_of_earlier_topic(topic, committed)
             )
             if present:
                 found.append((topic, present))

@@ -17,9 +17,9 @@ def first_part[T](items: Iterable[T], size: Callable[[T], int], largest: int) ->
     """The first items that fit into `largest` bytes (at least one item), and whether more remain."""
     part: list[T] = []
     taken = 0
-    for each in items:
-        taken += size(each)
+    for item in items:
+        taken += size(item)
         if part and taken > largest:
             return part, True
-        part.append(each)
+        part.append(item)
     return part, False

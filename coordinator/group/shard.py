@@ -222,7 +222,7 @@ class GroupShard:
             return self.migration.members.sync(command, now, now_ms)
         group = self.classic.groups.get(command.group_id)
         if group is not None and command.member_id == group.leader:
-            before = sum(len(each.assignment) for each in group.members.values())
+            before = sum(len(member.assignment) for member in group.members.values())
             self._check_growth(sum(map(len, command.assignments.values())), before, len(group.members))
         return self.classic.sync(command, now, now_ms)
 
@@ -399,14 +399,14 @@ class GroupShard:
         protocol = (group.protocol or "") if stable else ""
         members = tuple(
             DescribedMember(
-                each.member_id,
-                each.instance_id,
-                each.client_id,
-                each.client_host,
-                each.metadata(group.protocol) if stable else b"",
-                each.assignment if stable else b"",
+                member.member_id,
+                member.instance_id,
+                member.client_id,
+                member.client_host,
+                member.metadata(group.protocol) if stable else b"",
+                member.assignment if stable else b"",
             )
-            for each in group.members.values()
+            for member in group.members.values()
         )
         return DescribedGroup(group_id, group.state.name, group.protocol_type or "", protocol, members)
 
@@ -438,9 +438,9 @@ class GroupShard:
         every += self.consumer.listed()
         every += self.shares.listed()
         return [
-            each
-            for each in every
-            if (not states or each.state.lower() in states) and (not kinds or each.kind in kinds)
+            listed
+            for listed in every
+            if (not states or listed.state.lower() in states) and (not kinds or listed.kind in kinds)
         ]
 
     def delete(self, group_id: str, now: float, now_ms: int) -> ShardDecision[bool]:

@@ -84,9 +84,9 @@ def claims_of(
     have given the records of a member that has missed its grace to another member, with the same count.
     """
     return {
-        each.first_offset: each.delivery_count
-        for each in batches
-        if each.delivery_count > 0
-        and not 0 <= each.lock_epoch < stored_epoch
-        and is_kept(each.batch_epoch, each.last_offset)
+        batch.first_offset: batch.delivery_count
+        for batch in batches
+        if batch.delivery_count > 0
+        and not 0 <= batch.lock_epoch < stored_epoch
+        and is_kept(batch.batch_epoch, batch.last_offset)
     }

@@ -38,5 +38,5 @@ class FairShare:
         if not short:
             return limit
         share = max(1, limit // len({member, *held, *short}))
-        has_rival = any(each != member and held.get(each, 0) < share for each in short)
+        has_rival = any(other != member and held.get(other, 0) < share for other in short)
         return share - held.get(member, 0) if has_rival else limit

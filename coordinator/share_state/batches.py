@@ -19,7 +19,7 @@ _PROGRESS: Final = {ARCHIVING: 1, ACKNOWLEDGED: _FINISHED, ARCHIVED: _FINISHED}
 
 def pack(batches: Iterable[StateBatch]) -> bytes:
     """The batches as the items of a record's array."""
-    return b"".join([_BATCH.pack(*each) for each in batches])
+    return b"".join([_BATCH.pack(*batch) for batch in batches])
 
 
 def unpack(packed: bytes) -> list[StateBatch]:

@@ -171,5 +171,5 @@ def decode_outcome(command: StateCommand, value: Any) -> Outcome:
         case FindArchiving():
             return [(name, offset) for name, offset in value]
         case FindStarts():
-            return [StoredStart(*each) for each in value]
+            return [StoredStart(*fields) for fields in value]
     return None

@@ -173,8 +173,8 @@ class ShareStateShard:
     def find_starts(self) -> list[StoredStart]:
         """The start offset of each share partition."""
         return [
-            StoredStart(name, each.start_offset, each.log_epoch, self._open_offset(name, each))
-            for name, each in self._shares.items()
+            StoredStart(name, share.start_offset, share.log_epoch, self._open_offset(name, share))
+            for name, share in self._shares.items()
         ]
 
     def _open_offset(self, name: bytes, share: _Share) -> int:
@@ -346,7 +346,7 @@ class ShareStateShard:
         if self._pruning is not None:
             self._pruning = None
             # The last record always stays, because the next load takes state epochs from its offset.
-            oldest = min((each.offset for each in self._shares.values()), default=self._last_offset)
+            oldest = min((share.offset for share in self._shares.values()), default=self._last_offset)
             yield ShardDecision((), max(oldest, 0))
 
     def _renewed(self, name: bytes, now_ms: int) -> ShardDecision[None] | None:

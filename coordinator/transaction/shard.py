@@ -310,8 +310,8 @@ class TransactionShard:
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         added = transaction.partitions
         return tuple(
-            ErrorCode.NONE if each in added else ErrorCode.TRANSACTION_ABORTABLE
-            for each in command.partitions
+            ErrorCode.NONE if partition in added else ErrorCode.TRANSACTION_ABORTABLE
+            for partition in command.partitions
         )
 
     def end(
@@ -417,9 +417,9 @@ class TransactionShard:
     def listing(self, wanted: ListFilter, now_ms: int) -> list[Listed]:
         """The ids that pass the filter."""
         return [
-            Listed(each.transactional_id, each.producer_id, each.status)
-            for each in self._transactions.values()
-            if wanted.passes(each, now_ms)
+            Listed(transaction.transactional_id, transaction.producer_id, transaction.status)
+            for transaction in self._transactions.values()
+            if wanted.passes(transaction, now_ms)
         ]
 
 

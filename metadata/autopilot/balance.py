@@ -106,11 +106,11 @@ class BalancePlanner:
             )
         else:
             has_space = target.used_share(entry.size) <= ROOMY
-        others = [each for each in replicas if each != source.broker_id]
+        others = [broker_id for broker_id in replicas if broker_id != source.broker_id]
         return (
             has_space
             and entry.image.has_leader
-            and all(each in entry.image.isr for each in others)
+            and all(broker_id in entry.image.isr for broker_id in others)
             and self._view.rules(entry.topic.name).min_isr <= len(replicas)
             and not survey.shares_machine(target, others)
             and self._keeps_racks(entry, source, target)
@@ -120,7 +120,7 @@ class BalancePlanner:
     def _keeps_racks(self, entry: Entry, source: Load, target: Load) -> bool:
         if target.rack in (None, source.rack):
             return True
-        others = [each for each in entry.replicas if each != source.broker_id]
+        others = [broker_id for broker_id in entry.replicas if broker_id != source.broker_id]
         return self._survey.in_rack(target, others) <= self._survey.in_rack(source, others)
 
     def _copy(self, entry: Entry, source: Load, targets: Sequence[Load], reason: MoveReason) -> bool:
@@ -256,7 +256,9 @@ class BalancePlanner:
         key = source.broker_id, target.rack
         if key not in self._offers and not self._is_bound_to_rack(source, target):
             held = yield from self._survey.held_by(source.broker_id)
-            self._offers[key] = yield from _select(held, lambda each: self._keeps_racks(each, source, target))
+            self._offers[key] = yield from _select(
+                held, lambda entry: self._keeps_racks(entry, source, target)
+            )
         return self._offers.get(key, ())
 
     def _is_bound_to_rack(self, source: Load, target: Load) -> bool:
@@ -338,7 +340,7 @@ class BalancePlanner:
             counts: Counter[_Kind] = Counter()
             self._kind_counts[key] = counts
             for entries in in_steps((yield from self._survey.held_by(load.broker_id))):
-                counts.update([self._kind(each) for each in entries if measure.held(each, load)])
+                counts.update([self._kind(entry) for entry in entries if measure.held(entry, load)])
                 yield
         return self._kind_counts[key]
 
@@ -375,4 +377,4 @@ def _leads(entry: Entry, load: Load) -> bool:
 
 
 def _led_by(replicas: tuple[int, ...], _former: int, leader: int) -> tuple[int, ...]:
-    return (leader, *(each for each in replicas if each != leader))
+    return (leader, *(broker_id for broker_id in replicas if broker_id != leader))

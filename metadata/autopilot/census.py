@@ -72,7 +72,7 @@ class Census:
             self._forget()
         self._is_updating = True
         self._rack_of = _racks_of(image)
-        self._racks = {each.rack for each in image.brokers.values()}
+        self._racks = {broker.rack for broker in image.brokers.values()}
         for broker_id in sorted({*self._sizes, *sizes}):
             yield from self._resize(broker_id, sizes.get(broker_id, {}))
         before = self._image.topics
@@ -93,7 +93,8 @@ class Census:
         before = self._rack_of
         now = _racks_of(image)
         return self._racks != {*now.values()} or any(
-            before.get(each) != now.get(each) and self._image.topics.has(each) for each in {*before, *now}
+            before.get(broker_id) != now.get(broker_id) and self._image.topics.has(broker_id)
+            for broker_id in {*before, *now}
         )
 
     def size_on(self, broker_id: int, topic: str, number: int) -> int:
@@ -183,7 +184,7 @@ class Census:
             totals = self.totals[broker_id]
             totals.replicas += sign
             if broker_id in partition.isr or any(
-                each.broker_id == broker_id for each in partition.former_isr
+                member.broker_id == broker_id for member in partition.former_isr
             ):
                 totals.copies += sign
             if not partition.has_leader:
@@ -192,7 +193,7 @@ class Census:
                 totals.offline += sign
         if len(self._racks) > 1:
             for broker_id in replicas:
-                for rack in {self._rack_of.get(each) for each in replicas if each != broker_id}:
+                for rack in {self._rack_of.get(replica) for replica in replicas if replica != broker_id}:
                     if rack is not None:
                         self.partners[broker_id, rack] += sign
         for broker_id in partition.replicas:
@@ -205,11 +206,11 @@ class Census:
         if len({*racks}) == len(racks):
             return False
         in_rack = Counter[str | None](racks)
-        return any(in_rack[each] <= max(in_rack.values()) - 2 for each in self._racks)
+        return any(in_rack[rack] <= max(in_rack.values()) - 2 for rack in self._racks)
 
 
 def _racks_of(image: MetadataImage) -> dict[int, str | None]:
-    return {broker_id: each.rack for broker_id, each in image.brokers.items()}
+    return {broker_id: broker.rack for broker_id, broker in image.brokers.items()}
 
 
 def _target(partition: PartitionImage) -> tuple[int, ...]:

@@ -51,7 +51,7 @@ class Plan(msgspec.Struct, frozen=True):
 
     def commands(self, rate: int) -> Iterator[Steer]:
         """The commands that carry out the plan. Even an empty plan has one, which tidies up."""
-        grown = tuple(each.topic_id for each in self.grown)
+        grown = tuple(topic.topic_id for topic in self.grown)
         for first in range(0, max(1, len(self.moves), len(self.withdrawals)), MOVES_PER_COMMAND):
             part = slice(first, first + MOVES_PER_COMMAND)
             yield Steer(rate, self.moves[part], self.withdrawals[part], () if first else grown)
@@ -124,15 +124,17 @@ def _outage(survey: ReplicaCounts) -> tuple[int, ...]:
     image = survey.image
     roster = survey.situation.roster
     brokers = {
-        each: image.is_active(each)
-        for each, load in survey.loads.items()
-        if image.is_active(each) or load.before.copies
+        broker_id: image.is_active(broker_id)
+        for broker_id, load in survey.loads.items()
+        if image.is_active(broker_id) or load.before.copies
     }
-    voters = {each.node_id: each.is_alive for each in (roster.voters if roster else ())}
-    nodes = {each: brokers.get(each, True) and voters.get(each, True) for each in brokers | voters}
+    voters = {voter.node_id: voter.is_alive for voter in (roster.voters if roster else ())}
+    nodes = {
+        node_id: brokers.get(node_id, True) and voters.get(node_id, True) for node_id in brokers | voters
+    }
     for group in (nodes, brokers):
-        counted = [each for each in group if image.autopilot.drain_of(each) is None]
-        down = sorted(each for each in counted if not group[each])
+        counted = [node_id for node_id in group if image.autopilot.drain_of(node_id) is None]
+        down = sorted(node_id for node_id in counted if not group[node_id])
         failed = len(machines_of(image.brokers, down))
         if failed > 1 and MANY * failed >= len(machines_of(image.brokers, counted)):
             return tuple(down)

@@ -69,29 +69,35 @@ class AutopilotMemory:
         self._is_active = is_active
 
     def _postpone(self, seconds: float) -> None:
-        self._brokers = {each: _Since(epoch, time + seconds) for each, (epoch, time) in self._brokers.items()}
+        self._brokers = {
+            broker_id: _Since(epoch, time + seconds) for broker_id, (epoch, time) in self._brokers.items()
+        }
         self._outage_ended += seconds
         for times in (self._failed_since, self._caught_up_since, self._silent_since):
-            times.update({each: time + seconds for each, time in times.items()})
+            times.update({node_id: time + seconds for node_id, time in times.items()})
 
     def observe(self, image: MetadataImage, now: float) -> None:
         """Note the brokers' states. Call it after each change of the brokers."""
-        states = {each: broker.epoch if broker.active else _DOWN for each, broker in image.brokers.items()}
+        states = {
+            broker_id: broker.epoch if broker.active else _DOWN for broker_id, broker in image.brokers.items()
+        }
         known = self._brokers
-        down = [each for each, since in known.items() if since.epoch == _DOWN]
-        for each in down:
-            if states.get(each, _DOWN) != _DOWN:
-                self._silent_since.pop(each, None)
+        down = [broker_id for broker_id, since in known.items() if since.epoch == _DOWN]
+        for broker_id in down:
+            if states.get(broker_id, _DOWN) != _DOWN:
+                self._silent_since.pop(broker_id, None)
                 if len(down) > 1 and not self._is_active:  # only the active controller can tell an outage
                     self._outage_ended = now
         now = now if self._stopped_at is None else self._stopped_at
         self._brokers = {
-            each: known[each] if each in known and known[each].epoch == epoch else _Since(epoch, now)
-            for each, epoch in states.items()
+            broker_id: known[broker_id]
+            if broker_id in known and known[broker_id].epoch == epoch
+            else _Since(epoch, now)
+            for broker_id, epoch in states.items()
         }
         self._failed_since = {
-            each: self._failed_since.get(each, now)
-            for each, broker in image.brokers.items()
+            broker_id: self._failed_since.get(broker_id, now)
+            for broker_id, broker in image.brokers.items()
             if broker.offline_log_dirs
         }
 
@@ -108,22 +114,28 @@ class AutopilotMemory:
         brokers = self._brokers.items()
         return NodeStates(
             settled=frozenset(
-                each for each, since in brokers if since.epoch != _DOWN and since.time <= stable
+                broker_id for broker_id, since in brokers if since.epoch != _DOWN and since.time <= stable
             ),
             lost=frozenset(
-                each for each, since in brokers if counts and since.epoch == _DOWN and since.time <= late
+                broker_id
+                for broker_id, since in brokers
+                if counts and since.epoch == _DOWN and since.time <= late
             ),
-            lost_directories=frozenset(each for each, since in self._failed_since.items() if since <= late),
+            lost_directories=frozenset(
+                broker_id for broker_id, since in self._failed_since.items() if since <= late
+            ),
             lost_controllers=frozenset(
-                each.node_id
-                for each in (*voters, *learners)
+                controller.node_id
+                for controller in (*voters, *learners)
                 if counts
-                and now - (each.silent_for if each.is_alive else self.silent_for(each.node_id, now)) <= late
+                and now
+                - (controller.silent_for if controller.is_alive else self.silent_for(controller.node_id, now))
+                <= late
             ),
             steady_learners=frozenset(
-                each.node_id
-                for each in learners
-                if each.is_caught_up and self._caught_up_since[each.node_id] <= stable
+                learner.node_id
+                for learner in learners
+                if learner.is_caught_up and self._caught_up_since[learner.node_id] <= stable
             ),
             is_calm=all(since.time <= late for _, since in brokers),
         )
@@ -134,14 +146,15 @@ class AutopilotMemory:
         silent = self._silent_since
         caught_up = self._caught_up_since
         self._silent_since = {
-            each.node_id: silent.get(each.node_id, now - each.silent_for)
-            for each in (*roster.learners, *roster.voters)
-            if not each.is_alive or (is_young and not each.is_caught_up and each.node_id in silent)
+            controller.node_id: silent.get(controller.node_id, now - controller.silent_for)
+            for controller in (*roster.learners, *roster.voters)
+            if not controller.is_alive
+            or (is_young and not controller.is_caught_up and controller.node_id in silent)
         }
         self._caught_up_since = {
-            each.node_id: caught_up.get(each.node_id, now)
-            for each in roster.learners
-            if each.is_caught_up or (is_young and each.node_id in caught_up)
+            learner.node_id: caught_up.get(learner.node_id, now)
+            for learner in roster.learners
+            if learner.is_caught_up or (is_young and learner.node_id in caught_up)
         }
 
     def silent_for(self, node_id: int, now: float) -> float:

@@ -86,11 +86,13 @@ def _needy(survey: ReplicaCounts) -> Steps[Iterable[Entry]]:
     """The partitions on brokers that may be leaving, and those that have to grow; small ISRs first."""
     census = survey.census
     standing = survey.situation.standing
-    leaving = {each.broker_id for each in survey.image.autopilot.drains}
+    leaving = {drain.broker_id for drain in survey.image.autopilot.drains}
     found: list[Iterable[Entry]] = []
     if survey.situation.settings.is_enabled:
         leaving |= standing.lost | (census.totals.keys() - survey.loads.keys())
-        leaving.update(each for each in standing.lost_directories if census.totals[each].offline)
+        leaving.update(
+            broker_id for broker_id in standing.lost_directories if census.totals[broker_id].offline
+        )
     if survey.situation.settings.is_enabled or survey.image.topics.has(Trait.GROWING):
         found.append(survey.entries(census.short_of_replicas))
     for broker_id in sorted(leaving):
@@ -182,14 +184,14 @@ class _Repairs:
             is_growing = self._may_grow(topic) and (
                 topic.wanted_replicas or (grows(topic) and topic.origin is not TopicOrigin.GROWN)
             )
-            others = [topic.partitions[each] for each in topic.placed] if is_growing else topic.partitions
+            others = [topic.partitions[number] for number in topic.placed] if is_growing else topic.partitions
             self._most_replicas[topic.name] = max(
-                (len(each.replicas) - len(each.adding) for each in others), default=0
+                (len(partition.replicas) - len(partition.adding) for partition in others), default=0
             )
         return self._most_replicas[topic.name] > replicas
 
     def _replace(self, entry: Entry, leaving: int, reason: MoveReason) -> None:
-        target = self._best(entry, tuple(each for each in entry.replicas if each != leaving))
+        target = self._best(entry, tuple(broker_id for broker_id in entry.replicas if broker_id != leaving))
         if target is None:
             self._survey.hinder(ObstacleKind.NO_TARGET, leaving, entry)
         elif self._survey.is_busy(target):
@@ -251,6 +253,6 @@ def find_grown(survey: ReplicaCounts) -> tuple[TopicImage, ...]:
         names = chain(census.unsettled, filterfalse(census.unsettled.__contains__, census.grown))
     elif survey.situation.settings.is_enabled:
         names = census.grown
-    lowered = {each.topic_id for each in survey.image.autopilot.lowered}
+    lowered = {lowered_topic.topic_id for lowered_topic in survey.image.autopilot.lowered}
     topics = map(survey.image.topics.by_name.__getitem__, names)
     return tuple(islice((topic for topic in topics if topic.topic_id not in lowered), MAX_GROWN_TOPICS))

@@ -39,8 +39,8 @@ _SHOWN_NAMES: Final = 3
 
 def why(move: Move) -> str:
     """The reason of a move, as a clause."""
-    old = next((each for each in move.before if each not in move.target), move.before[0])
-    new = next((each for each in move.target if each not in move.before), move.target[0])
+    old = next((broker_id for broker_id in move.before if broker_id not in move.target), move.before[0])
+    new = next((broker_id for broker_id in move.target if broker_id not in move.before), move.target[0])
     return _WHY[move.reason].format(old=old, new=new)
 
 
@@ -100,22 +100,23 @@ def describe(
         steps=tuple(_steps(plan)),
         waits=waits,
         obstacles=tuple(
-            Hindrance(each.sentence, each.node_id if each.node_id >= 0 else None) for each in plan.obstacles
+            Hindrance(obstacle.sentence, obstacle.node_id if obstacle.node_id >= 0 else None)
+            for obstacle in plan.obstacles
         ),
     )
 
 
 def _without_waits(situation: Situation) -> Situation:
-    active = frozenset(each.broker_id for each in situation.view.image.active_brokers())
+    active = frozenset(broker.broker_id for broker in situation.view.image.active_brokers())
     learners = situation.roster.learners if situation.roster else ()
-    ready = frozenset(each.node_id for each in learners if each.is_caught_up)
+    ready = frozenset(learner.node_id for learner in learners if learner.is_caught_up)
     # With the autopilot off, a drain is all that happens. Without a drain, the plan is a trial run.
     is_enabled = situation.settings.is_enabled or not situation.view.image.autopilot.drains
     return replace(
         situation,
         settings=replace(situation.settings, is_enabled=is_enabled, is_paused=False),
         standing=replace(situation.standing, settled=active, steady_learners=ready),
-        sizes={each: situation.sizes.get(each, {}) for each in situation.view.image.brokers},
+        sizes={broker_id: situation.sizes.get(broker_id, {}) for broker_id in situation.view.image.brokers},
         looks_ahead=True,
     )
 
@@ -179,8 +180,8 @@ def _waits(
             if not voter.is_alive and voter.node_id not in standing.lost_controllers:
                 left = _duration(replace_after - silent_for.get(voter.node_id, voter.silent_for))
                 yield f"Controller {voter.node_id} is not responding. It is replaced as a voter in {left}."
-    topics = (survey.image.topics.by_id.get(each.topic_id) for each in survey.image.autopilot.lowered)
-    if names := some_of([each.name for each in topics if each is not None]):
+    topics = (survey.image.topics.by_id.get(lowered.topic_id) for lowered in survey.image.autopilot.lowered)
+    if names := some_of([topic.name for topic in topics if topic is not None]):
         yield f"min.insync.replicas is lowered for {names}, while new replicas catch up."
 
 
@@ -192,7 +193,7 @@ def _steps(plan: Plan) -> Iterator[str]:
     if (vote := plan.vote) is not None:
         yield f"Make node {vote.node_id} a {'voter' if vote.promotes else 'learner'}: {vote.reason}."
     if plan.withdrawals:
-        names = [f"{each.topic}-{each.partition}" for each in plan.withdrawals]
+        names = [f"{move.topic}-{move.partition}" for move in plan.withdrawals]
         yield f"Abandon the new replicas of {some_of(names)}."
     if rising := [topic.name for topic in plan.grown if not topic.min_isr_may_fall]:
         yield f"Ensure min.insync.replicas=2 for {some_of(rising)}."
@@ -201,8 +202,10 @@ def _steps(plan: Plan) -> Iterator[str]:
 
 
 def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry | None) -> PilotedMove:
-    added = [each for each in move.target if each not in move.before]
-    copied = 0 if entry is None else sum(min(move.size, survey.size_on(each, entry)) for each in added)
+    added = [broker_id for broker_id in move.target if broker_id not in move.before]
+    copied = (
+        0 if entry is None else sum(min(move.size, survey.size_on(broker_id, entry)) for broker_id in added)
+    )
     to_copy = move.size * len(added)
     partition = survey.image.topics.partition(move.topic_id.bytes, move.partition)
     is_size_known = not added or (partition is not None and partition.leader in situation.sizes)
@@ -223,8 +226,8 @@ def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNo
     """The nodes as they are now. The survey's own counts are those after the plan."""
     image = survey.image
     roster = situation.roster
-    voters = {each.node_id: each for each in (roster.voters if roster else ())}
-    learners = {each.node_id: each for each in (roster.learners if roster else ())}
+    voters = {voter.node_id: voter for voter in (roster.voters if roster else ())}
+    learners = {learner.node_id: learner for learner in (roster.learners if roster else ())}
     nodes = []
     totals = survey.census.totals
     for node_id in sorted({*image.brokers, *filter(image.topics.has, totals), *voters, *learners}):

@@ -85,7 +85,8 @@ def wanted_factor(topic: TopicImage) -> int:
 def is_grown(topic: TopicImage) -> bool:
     """Whether each partition has three replicas in sync, and none is moving."""
     return all(
-        len(each.isr) >= GROWN_REPLICAS and not each.adding and not each.removing for each in topic.partitions
+        len(partition.isr) >= GROWN_REPLICAS and not partition.adding and not partition.removing
+        for partition in topic.partitions
     )
 
 

@@ -77,13 +77,13 @@ class Load:
         """The replicas that are copied from the broker as their leader."""
         self.leaving = 0
         """Bytes that will be free when the moves have ended and their files are deleted."""
-        known = [each for each in disks if each.total_bytes > 0]
-        self.capacity = sum(max(1, each.total_bytes - each.reserve_bytes) for each in known)
+        known = [disk for disk in disks if disk.total_bytes > 0]
+        self.capacity = sum(max(1, disk.total_bytes - disk.reserve_bytes) for disk in known)
         """0 if unknown."""
-        rooms = [max(0, each.usable_bytes - each.reserve_bytes) for each in known if not each.is_full]
+        rooms = [max(0, disk.usable_bytes - disk.reserve_bytes) for disk in known if not disk.is_full]
         self.free = sum(rooms)
         self._largest_room = max(rooms, default=0)
-        self.is_full = bool(disks) and all(each.is_full for each in disks)
+        self.is_full = bool(disks) and all(disk.is_full for disk in disks)
 
     def fits(self, size: int) -> bool:
         """Whether the broker has room for a replica, which cannot span log directories."""
@@ -117,7 +117,7 @@ class ReplicaCounts:
         ]
         """The brokers that may get replicas and leaderships."""
         self.machines = count_machines(image.brokers.values())
-        self.own_moves = {(each.topic_id, each.partition): each.reason for each in image.autopilot.moves}
+        self.own_moves = {(move.topic_id, move.partition): move.reason for move in image.autopilot.moves}
         self.running: list[Entry] = []
         """The partitions that the autopilot is moving."""
         self.moves: list[Move] = []
@@ -169,7 +169,7 @@ class ReplicaCounts:
     def _count_running(self, entry: Entry) -> None:
         partition = entry.image
         entry.replicas = assignment_of(partition).target
-        waiting = [each for each in partition.adding if each not in partition.isr]
+        waiting = [broker_id for broker_id in partition.adding if broker_id not in partition.isr]
         can_copy = partition.has_leader and any(map(self.image.is_active, waiting))
         is_copying = can_copy and not self.situation.looks_ahead
         reason = self.own_moves.get((entry.topic.topic_id, entry.number))
@@ -199,7 +199,7 @@ class ReplicaCounts:
 
     def loads_of(self, broker_ids: Iterable[int]) -> list[Load]:
         """The loads of those brokers that are registered."""
-        return [self.loads[each] for each in broker_ids if each in self.loads]
+        return [self.loads[broker_id] for broker_id in broker_ids if broker_id in self.loads]
 
     def size_on(self, broker_id: int, entry: Entry) -> int:
         """The reported bytes of one replica."""
@@ -215,11 +215,11 @@ class ReplicaCounts:
 
     def in_rack(self, load: Load, replicas: Iterable[int]) -> int:
         """The number of `replicas` in the broker's rack. A broker without a rack has a rack of its own."""
-        return 0 if load.rack is None else sum(each.rack == load.rack for each in self.loads_of(replicas))
+        return 0 if load.rack is None else sum(other.rack == load.rack for other in self.loads_of(replicas))
 
     def shares_machine(self, load: Load, replicas: Iterable[int]) -> bool:
         """Whether one of `replicas` is on the broker's machine."""
-        return any(each.machine == load.machine for each in self.loads_of(replicas))
+        return any(other.machine == load.machine for other in self.loads_of(replicas))
 
     @property
     def has_room(self) -> bool:
@@ -239,11 +239,11 @@ class ReplicaCounts:
         """Add a move, and count its result."""
         before = entry.replicas
         topic = entry.topic
-        for load in self.loads_of(each for each in target if each not in before):
+        for load in self.loads_of(broker_id for broker_id in target if broker_id not in before):
             load.free -= entry.size
             load.incoming += entry.size
             self._count_copy(entry, load)
-        for load in self.loads_of(each for each in before if each not in target):
+        for load in self.loads_of(broker_id for broker_id in before if broker_id not in target):
             load.leaving += entry.size
         self._count(entry, -1)
         entry.replicas = target
@@ -265,7 +265,7 @@ class ReplicaCounts:
 
 def swapped(replicas: tuple[int, ...], old: int, new: int) -> tuple[int, ...]:
     """The replicas with `new` in the place of `old`."""
-    return tuple(new if each == old else each for each in replicas)
+    return tuple(new if broker_id == old else broker_id for broker_id in replicas)
 
 
 def in_steps(entries: Sequence[Entry]) -> Iterable[Sequence[Entry]]:

@@ -37,8 +37,8 @@ def next_vote_change(situation: Situation, *, waits: bool = True) -> VoteChange 
         return None
     voters = _Voters(situation, roster, waits=waits)
     if voters.leaving:
-        return voters.replace(min(voters.leaving, key=lambda each: (each.is_alive, each.node_id)))
-    if roster.is_dynamic and situation.settings.is_enabled and all(each.is_alive for each in roster.voters):
+        return voters.replace(min(voters.leaving, key=lambda voter: (voter.is_alive, voter.node_id)))
+    if roster.is_dynamic and situation.settings.is_enabled and all(voter.is_alive for voter in roster.voters):
         change = voters.adjust()
         is_forming = all(topic.internal for topic in situation.view.image.topics)
         return _Voters(situation, roster, waits=False).grow() if change is None and is_forming else change
@@ -63,16 +63,18 @@ class _Voters:
         self._image = image
         self._is_enabled = situation.settings.is_enabled
         standing = situation.standing
-        self._retired = {each.broker_id for each in image.autopilot.drains}
+        self._retired = {drain.broker_id for drain in image.autopilot.drains}
         if self._is_enabled:
             self._retired.update(image.unregistered_brokers)
         gone = self._retired | (standing.lost_controllers if self._is_enabled else set())
-        self.leaving = [each for each in roster.voters if each.node_id in gone]
-        self._staying = [each for each in roster.voters if each.node_id not in gone]
+        self.leaving = [voter for voter in roster.voters if voter.node_id in gone]
+        self._staying = [voter for voter in roster.voters if voter.node_id not in gone]
         self._learners = [
-            each
-            for each in roster.learners
-            if not each.was_removed and each.node_id not in gone and not roster.voter(each.node_id)
+            candidate
+            for candidate in roster.learners
+            if not candidate.was_removed
+            and candidate.node_id not in gone
+            and not roster.voter(candidate.node_id)
         ]
 
         def is_ready(learner: RosterEntry) -> bool:
@@ -103,8 +105,8 @@ class _Voters:
             )
         if not staying or not (is_retired or self._ready or len(staying) >= QUORUM_SIZES[1]):
             return Obstacle(ObstacleKind.NO_SUCCESSOR, node_id)
-        others = [each for each in self._roster.voters if each is not voter]
-        if 2 * sum(each.is_alive for each in others) <= len(others):
+        others = [other for other in self._roster.voters if other is not voter]
+        if 2 * sum(other.is_alive for other in others) <= len(others):
             return Obstacle(ObstacleKind.NO_MAJORITY, node_id)
         return VoteChange(node_id, False, why)
 
@@ -114,10 +116,10 @@ class _Voters:
         nodes = len(voters) + len(self._learners)
         worst = max(
             voters,
-            key=lambda each: (
-                self._in_rack(each, voters),
-                each.node_id != self._roster.leader_id,
-                each.node_id,
+            key=lambda voter: (
+                self._in_rack(voter, voters),
+                voter.node_id != self._roster.leader_id,
+                voter.node_id,
             ),
         )
         if len(voters) > quorum_size(nodes):
@@ -146,13 +148,13 @@ class _Voters:
     def _may_miss_a_controller(self) -> bool:
         """Whether a controller may be down that nobody has retired. Only a broker leaves a trace then."""
         image = self._image
-        return any(each.node_id not in image.brokers for each in self._staying) or any(
-            not broker.active and each not in self._retired and broker.process_of is None
-            for each, broker in image.brokers.items()
+        return any(voter.node_id not in image.brokers for voter in self._staying) or any(
+            not broker.active and broker_id not in self._retired and broker.process_of is None
+            for broker_id, broker in image.brokers.items()
         )
 
     def _best_learner(self) -> RosterEntry:
-        return min(self._ready, key=lambda each: (self._in_rack(each, self._staying), each.node_id))
+        return min(self._ready, key=lambda learner: (self._in_rack(learner, self._staying), learner.node_id))
 
     def _rack(self, node: RosterEntry) -> str | None:
         broker = self._image.brokers.get(node.node_id)
@@ -160,7 +162,7 @@ class _Voters:
 
     def _in_rack(self, node: RosterEntry, voters: Sequence[RosterEntry]) -> int:
         rack = self._rack(node)
-        return 0 if rack is None else sum(self._rack(each) == rack for each in voters)
+        return 0 if rack is None else sum(self._rack(voter) == rack for voter in voters)
 
 
 def _voters(count: int) -> str:

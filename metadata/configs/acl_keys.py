@@ -30,7 +30,7 @@ class Principals(msgspec.Struct, frozen=True):
     """Principals that semicolons separate."""
 
     def problem(self, value: ConfigValue) -> str | None:
-        if all(":" in each for each in parse_super_users(str(value))):
+        if all(":" in user for user in parse_super_users(str(value))):
             return None
         return "Each principal needs its type. Write them as User:alice;User:bob"
 

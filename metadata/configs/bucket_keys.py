@@ -50,7 +50,7 @@ def keep_key(period: str) -> str:
 
 def parse_options(text: str) -> dict[str, str]:
     """The pairs of `object.storage.options`. A value may have commas. Raises ValueError."""
-    pairs = [each.partition("=") for each in re.split(r",(?=\s*\w+=)", text) if each]
+    pairs = [pair.partition("=") for pair in re.split(r",(?=\s*\w+=)", text) if pair]
     if not all(equals and name.strip().isidentifier() for name, equals, _ in pairs):
         raise ValueError("Write the options as name=value,name=value")
     return {name.strip().lower(): value.strip() for name, _, value in pairs}

@@ -75,7 +75,7 @@ def _listener_key(name: str) -> ConfigKey | None:
     if not endings:
         return None
     # A listener cannot have an authorizer of its own.
-    known = (find_broker_key(each) for each in endings if not each.startswith("authorizer."))
+    known = (find_broker_key(ending) for ending in endings if not ending.startswith("authorizer."))
     base = next(filter(None, known), None) or plugin_key(endings[-1])
     # Logins are read at the start. A stored list of users would look as if it were in force.
     return replace(

@@ -239,7 +239,9 @@ def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, st
     for name, (low, high) in GROUP_LIMITS.items():
         if name not in overrides:
             continue
-        least, most = (_number(BROKER_KEYS[each], ConfigLayers(static=static)) for each in (low, high))
+        least, most = (
+            _number(BROKER_KEYS[key_name], ConfigLayers(static=static)) for key_name in (low, high)
+        )
         if not least <= values[name] <= most:
             bound = (
                 f"greater than or equal to {low}" if values[name] < least else f"less than or equal to {high}"
@@ -358,7 +360,7 @@ def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, s
 def _default_synonym(key: ConfigKey) -> tuple[ConfigSynonym, ...]:
     """The default as a synonym, under its broker key. A null default is omitted, as in Kafka."""
     synonyms = (BROKER_KEYS[name] for name, _ in key.synonyms)
-    carrier = next((each for each in synonyms if each.default is not None), key)
+    carrier = next((synonym for synonym in synonyms if synonym.default is not None), key)
     if carrier.default is None:
         return ()
     return (ConfigSynonym(carrier.name, format_value(carrier.default), ConfigSource.DEFAULT_CONFIG),)

@@ -57,7 +57,7 @@ class StoreUrl(NamedTuple):
 
 def _prefix(path: str) -> str:
     decoded = unquote(path, errors="surrogateescape")
-    parts = [each for each in decoded.split("/") if each not in {"", "."}]
+    parts = [segment for segment in decoded.split("/") if segment not in {"", "."}]
     if ".." in parts or not decoded.isprintable():
         raise ValueError("A bucket's URL must be printable UTF-8, without /../")
     return "/".join(parts)

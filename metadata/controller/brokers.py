@@ -372,7 +372,7 @@ def _registration(
         log_dirs=command.log_dirs,
         secured_listeners=command.secured_listeners,
         offline_log_dirs=offline_directories(previous, command),
-        cordoned_log_dirs=tuple(each for each in command.log_dirs if each in cordoned),
+        cordoned_log_dirs=tuple(directory for directory in command.log_dirs if directory in cordoned),
         process_of=command.process_of,
         disposable_log_dirs=command.disposable_log_dirs,
     )

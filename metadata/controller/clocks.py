@@ -38,12 +38,14 @@ class MachineClocks:
         """Note the clock of a starting broker. Raises KafkaError(INVALID_TIMESTAMP) unless most agree."""
         if wall_ms is None:
             return
-        self._readings = {each: reading for each, reading in self._readings.items() if now < reading.until}
+        self._readings = {
+            machine_id: reading for machine_id, reading in self._readings.items() if now < reading.until
+        }
         self.note(machine, wall_ms, now, now_ms)
         own = wall_ms - now_ms
-        leads = [own - reading.lead_ms for each, reading in self._readings.items() if each != machine]
-        near = [each for each in leads if _is_near(each)] or ([own] if _is_near(own) else [])
-        far = [each for each in leads if not _is_near(each)] or ([own] if not _is_near(own) else [])
+        leads = [own - reading.lead_ms for other, reading in self._readings.items() if other != machine]
+        near = [lead_ms for lead_ms in leads if _is_near(lead_ms)] or ([own] if _is_near(own) else [])
+        far = [lead_ms for lead_ms in leads if not _is_near(lead_ms)] or ([own] if not _is_near(own) else [])
         if len(far) > len(near):
             lead = min(far, key=abs)
             raise KafkaError(

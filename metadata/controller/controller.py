@@ -227,7 +227,7 @@ class Controller:
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 decision = yield from alter_partition(view, command)
-                if any(each.hands_over for each in command.partitions):
+                if any(partition.hands_over for partition in command.partitions):
                     self._balance.note_hand_over()
                 self._balance.note_isr_change(now)
                 return decision
@@ -348,7 +348,9 @@ class Controller:
             decision = Decision((), decision.reply)
         if has_many:
             view = yield from elect_for_leaderless(view, broker.broker_id)
-        if elected := self._copies.elect(view, command, lambda each: self._sessions.occupied(each, now)):
+        if elected := self._copies.elect(
+            view, command, lambda broker_id: self._sessions.occupied(broker_id, now)
+        ):
             view = yield elected
             # The brokers may have returned under another controller.
             self._balance.note_return(_leaders_of(view, command), now)
@@ -456,7 +458,9 @@ class Controller:
 def _unfenced(view: View, broker_ids: frozenset[int]) -> frozenset[int]:
     """The given brokers that are registered and unfenced."""
     known = view.image.brokers
-    return frozenset(each for each in broker_ids if each in known and not known[each].fenced)
+    return frozenset(
+        broker_id for broker_id in broker_ids if broker_id in known and not known[broker_id].fenced
+    )
 
 
 def _leaders_of(view: View, heartbeat: BrokerHeartbeat) -> Iterator[int]:

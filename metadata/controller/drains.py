@@ -21,21 +21,23 @@ def set_drain(image: MetadataImage, command: SetDrain) -> list[MetadataRecord]:
         broker_id in image.brokers or broker_id in image.unregistered_brokers or state.drain_of(broker_id)
     ):
         raise _refusal(f"broker {broker_id} does not exist. See `kraft brokers list`.")
-    drains = [each for each in state.drains if each.broker_id != broker_id]
+    drains = [drained for drained in state.drains if drained.broker_id != broker_id]
     if command.is_drained:
         known = state.drain_of(broker_id)
         drain = DrainedBroker(broker_id, command.moves_placed or (known is not None and known.moves_placed))
         drains.append(drain)
         if drain != known:
             _check_places(image, drain, drains)
-    changed = replace(state, drains=tuple(sorted(drains, key=lambda each: each.broker_id)))
+    changed = replace(state, drains=tuple(sorted(drains, key=lambda drained: drained.broker_id)))
     return [] if changed == state else [changed]
 
 
 def _check_places(image: MetadataImage, drain: DrainedBroker, drains: Sequence[DrainedBroker]) -> None:
     """Raise KafkaError unless the other brokers can hold all replicas of each partition that has to move."""
-    leaving = {each.broker_id for each in drains}
-    takers = {each for each, broker in image.brokers.items() if takes_new_replicas(image, broker)} - leaving
+    leaving = {drained.broker_id for drained in drains}
+    takers = {
+        candidate for candidate, broker in image.brokers.items() if takes_new_replicas(image, broker)
+    } - leaving
     if not takers:
         raise _refusal("no other broker can receive replicas. Add a broker first.")
     if len(machines_of(image.brokers, takers)) >= image.topics.most_replicas:

@@ -53,7 +53,7 @@ def _admit(image: MetadataImage, command: AdmitNode) -> Decision[AdmitNodeReply]
         _check_no_only_copy(image, node_id, command.node_endpoint)
     else:
         taken = {*image.brokers, *image.unregistered_brokers, *image.admitted_nodes, *command.voter_ids}
-        node_id = next(each for each in count(1) if each not in taken)
+        node_id = next(candidate for candidate in count(1) if candidate not in taken)
     if node_id in image.brokers or image.admitted_nodes.get(node_id) == command.node_endpoint:
         # A deposed controller may not know of a rotation, and cannot commit this record.
         return Decision([NoOpRecord()], AdmitNodeReply(node_id))
@@ -67,9 +67,9 @@ def _node_at(image: MetadataImage, endpoint: PeerEndpoint) -> int | None:
     for node_id, admitted_at in image.admitted_nodes.items():
         if admitted_at == endpoint:
             return node_id
-    nodes = (each for each in image.brokers.values() if each.process_of is None)
-    registered = [each for each in nodes if each.node_endpoint == endpoint]
-    return max(registered, key=lambda each: each.epoch).broker_id if registered else None
+    nodes = (broker for broker in image.brokers.values() if broker.process_of is None)
+    registered = [broker for broker in nodes if broker.node_endpoint == endpoint]
+    return max(registered, key=lambda broker: broker.epoch).broker_id if registered else None
 
 
 def _check_no_only_copy(image: MetadataImage, node_id: int, endpoint: PeerEndpoint) -> None:
@@ -78,10 +78,14 @@ def _check_no_only_copy(image: MetadataImage, node_id: int, endpoint: PeerEndpoi
         ipaddress.ip_address(endpoint.host)
     except ValueError:
         return  # a name stands for one node, as in a StatefulSet
-    processes = [each for each, broker in image.brokers.items() if broker.process_of == node_id]
+    processes = [broker_id for broker_id, broker in image.brokers.items() if broker.process_of == node_id]
     for broker_id in (node_id, *processes):
-        for topic, index, each in image.topics.partitions_of(broker_id):
-            complete = (*each.isr, *each.elr, *each.unclean_elr) or each.last_known_elr or each.replicas
+        for topic, index, partition in image.topics.partitions_of(broker_id):
+            complete = (
+                (*partition.isr, *partition.elr, *partition.unclean_elr)
+                or partition.last_known_elr
+                or partition.replicas
+            )
             if machines_of(image.brokers, complete) == {node_id}:
                 raise KafkaError(
                     ErrorCode.DUPLICATE_BROKER_REGISTRATION,

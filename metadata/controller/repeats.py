@@ -68,11 +68,11 @@ class Outcomes:
             if not is_full and now < self._first_seen[oldest] + KEPT_FOR:
                 break
             del self._first_seen[oldest]
-            self._bytes -= sum(len(each.reply) for each in self._by_command.pop(oldest))
+            self._bytes -= sum(len(repeat.reply) for repeat in self._by_command.pop(oldest))
 
     def records(self) -> list[NoOpRecord]:
         """The records from which `keep` restores these outcomes."""
-        return [NoOpRecord(each) for outcomes in self._by_command.values() for each in outcomes]
+        return [NoOpRecord(outcome) for outcomes in self._by_command.values() for outcome in outcomes]
 
     def attempt(self, command_id: CommandId, command: Command) -> Attempt:
         """Begin an attempt. No other attempt of the command may have uncommitted records."""

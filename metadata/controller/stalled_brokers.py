@@ -26,8 +26,10 @@ def others_can_take_over(
             continue
         min_isr = view.rules(topic.name).min_isr
         # Partitions that are alike are checked once.
-        states = {(topic.partitions[each].replicas, topic.partitions[each].isr) for each in numbers}
+        states = {(topic.partitions[number].replicas, topic.partitions[number].isr) for number in numbers}
         for replicas, isr in states:
-            if sum(each != broker_id and view.is_active(each) for each in isr) < min(min_isr, len(replicas)):
+            if sum(replica != broker_id and view.is_active(replica) for replica in isr) < min(
+                min_isr, len(replicas)
+            ):
                 return view, False
     return view, topics.has(broker_id)

@@ -98,17 +98,21 @@ class _Steering:
         self._view = view
         self._records: list[MetadataRecord] = []
         state = view.image.autopilot
-        self._moves = {(each.topic_id, each.partition): each for each in state.moves}
-        self._lowered = {each.topic_id: each for each in state.lowered}
+        self._moves = {(move.topic_id, move.partition): move for move in state.moves}
+        self._lowered = {lowered.topic_id: lowered for lowered in state.lowered}
 
     def steer(self, command: Steer) -> Decision[SteerReply]:
         if is_true(self._view.image, PAUSED):
             command = Steer(command.rate)
-        withdrawn = {each: record for each in command.withdrawals if (record := self._withdrawal(each))}
+        withdrawn = {
+            withdrawal: record
+            for withdrawal in command.withdrawals
+            if (record := self._withdrawal(withdrawal))
+        }
         self._add(list(withdrawn.values()))
-        moves = [each for each in command.moves if self._applies(each)]
+        moves = [move for move in command.moves if self._applies(move)]
         self._lower_min_isr(moves)
-        self._add([record for each in moves if (record := self._begin(each))])
+        self._add([record for move in moves if (record := self._begin(move))])
         self._forget_ended_moves()
         self._restore_min_isr()
         secured = self._secure(command.grown)
@@ -151,13 +155,17 @@ class _Steering:
             return None
         brokers = self._view.image.brokers
         taken = machines_of(brokers, set(assignment_of(partition).target) - {gone})
-        free = (each for each in partition.removing if machine_of(brokers, each) not in taken)
-        stays = min(free, key=lambda each: each not in partition.isr, default=None)
-        replicas = [stays if each == gone else each for each in partition.replicas if each != stays]
+        free = (broker_id for broker_id in partition.removing if machine_of(brokers, broker_id) not in taken)
+        stays = min(free, key=lambda broker_id: broker_id not in partition.isr, default=None)
+        replicas = [
+            stays if broker_id == gone else broker_id
+            for broker_id in partition.replicas
+            if broker_id != stays
+        ]
         assignment = ReplicaSets(
-            tuple(each for each in replicas if each is not None),
-            tuple(each for each in partition.adding if each != gone),
-            tuple(each for each in partition.removing if each != stays),
+            tuple(broker_id for broker_id in replicas if broker_id is not None),
+            tuple(broker_id for broker_id in partition.adding if broker_id != gone),
+            tuple(broker_id for broker_id in partition.removing if broker_id != stays),
         )
         return self._change(entry, Change(partition.isr, assignment=assignment))
 
@@ -167,17 +175,21 @@ class _Steering:
         if entry is None or on_one_machine(image.brokers, move.target):
             return False
         if move.reason is MoveReason.DRAIN:
-            drains = [image.autopilot.drain_of(each) for each in move.before if each not in move.target]
+            drains = [
+                image.autopilot.drain_of(broker_id)
+                for broker_id in move.before
+                if broker_id not in move.target
+            ]
             is_wanted = all(
-                each and (each.moves_placed or move.partition not in entry.topic.placed) for each in drains
+                drain and (drain.moves_placed or move.partition not in entry.topic.placed) for drain in drains
             )
         else:
             is_allowed = is_enabled(image) or (move.reason is MoveReason.GROW and entry.topic.is_growing)
             is_wanted = is_allowed and move.partition not in entry.topic.placed
         return is_wanted and all(
-            self._view.is_active(each) and takes_new_replicas(image, image.brokers[each])
-            for each in move.target
-            if each not in move.before
+            self._view.is_active(broker_id) and takes_new_replicas(image, image.brokers[broker_id])
+            for broker_id in move.target
+            if broker_id not in move.before
         )
 
     def _begin(self, move: Move) -> MetadataRecord | None:
@@ -201,9 +213,9 @@ class _Steering:
         """The new state. The drain of an unregistered broker ends, so that its id can be used again."""
         image = self._view.image
         drains = tuple(
-            each
-            for each in image.autopilot.drains
-            if each.broker_id in image.brokers or image.topics.has(each.broker_id)
+            drain
+            for drain in image.autopilot.drains
+            if drain.broker_id in image.brokers or image.topics.has(drain.broker_id)
         )
         moves = tuple(self._moves.values())
         lowered = tuple(self._lowered.values())
@@ -232,7 +244,10 @@ class _Steering:
             if topic.origin is TopicOrigin.UNKNOWN:  # its replication factor will no longer tell
                 growing.append(TopicPlacementRecord(topic.topic_id, TopicOrigin.UNNAMED))
         self._add(
-            [*with_cleared_elrs(view, [_min_isr(name, str(each)) for name, each in values.items()]), *growing]
+            [
+                *with_cleared_elrs(view, [_min_isr(name, str(value)) for name, value in values.items()]),
+                *growing,
+            ]
         )
 
     def _restore_min_isr(self) -> None:
@@ -259,7 +274,8 @@ class _Steering:
         wanted = self._view.rules_with({} if override is None else {MIN_ISR: override}, topic.name).min_isr
         moving = (topic.partitions[number] for number in numbers)
         limit = min(
-            (max(len(assignment_of(each).original), len(each.isr)) for each in moving), default=wanted
+            (max(len(assignment_of(partition).original), len(partition.isr)) for partition in moving),
+            default=wanted,
         )
         return limit if limit < wanted else None
 

@@ -71,7 +71,7 @@ def find_voter(roster: Roster, node_id: int, directory_id: UUID | None) -> Roste
     _check_dynamic(roster)
     voter = roster.voter(node_id)
     if voter is None:
-        voters = ",".join(str(each.node_id) for each in roster.voters)
+        voters = ",".join(str(entry.node_id) for entry in roster.voters)
         raise KafkaError(
             ErrorCode.VOTER_NOT_FOUND, f"Controller {node_id} is not one of the voters {voters}."
         )
@@ -102,8 +102,12 @@ def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) 
     3. It is promoted when it has caught up.
     4. The mark is cleared, like any mark of a voter.
     """
-    ready = [each for each in roster.learners if each.is_caught_up and roster.voter(each.node_id) is None]
-    yield from (Promote(each) for each in ready if each.is_returning)
+    ready = [
+        learner
+        for learner in roster.learners
+        if learner.is_caught_up and roster.voter(learner.node_id) is None
+    ]
+    yield from (Promote(learner) for learner in ready if learner.is_returning)
     for voter in roster.voters:
         successor = roster.learner(voter.node_id)
         is_replaced = not voter.is_alive and successor is not None and successor.is_caught_up
@@ -113,9 +117,9 @@ def due_repairs(roster: Roster, marks: Marks, applicants: Collection[int] = ()) 
             yield ControllerMarkRecord(voter.node_id, voter.directory_id, ControllerMark.RETURNING)
         elif voter.node_id in marks:
             yield ControllerMarkRecord(voter.node_id, voter.directory_id, ControllerMark.NONE)
-    for each in ready:
-        if each.node_id in applicants and not each.is_returning and not each.was_removed:
-            yield Promote(each)
+    for learner in ready:
+        if learner.node_id in applicants and not learner.is_returning and not learner.was_removed:
+            yield Promote(learner)
 
 
 def next_odd_repair(roster: Roster, marks: Marks, applicants: Collection[int]) -> VoterRepair | None:
@@ -124,13 +128,15 @@ def next_odd_repair(roster: Roster, marks: Marks, applicants: Collection[int]) -
     A voter that has left is removed once an applicant is ready to take its vote. The quorum then lacks a
     voter, and promotes the applicant. If the removed voter returns, it applies like any other learner.
     """
-    voters = {each.node_id for each in roster.voters}
+    voters = {voter.node_id for voter in roster.voters}
     left = [
-        each for each in roster.voters if each.silent_for >= LEFT_AFTER and each.node_id != roster.leader_id
+        voter
+        for voter in roster.voters
+        if voter.silent_for >= LEFT_AFTER and voter.node_id != roster.leader_id
     ]
     is_even = len(voters) % 2 == 0
     has_room = len(voters) < quorum_size(len({*voters, *applicants}))
-    promotions = [each for each in due_repairs(roster, marks, applicants) if isinstance(each, Promote)]
+    promotions = [due for due in due_repairs(roster, marks, applicants) if isinstance(due, Promote)]
     if repair := next(due_repairs(roster, marks), None):
         return repair
     if promotions and left and not is_even:

@@ -140,21 +140,21 @@ class RateBucket:
     def usage(self, now: float) -> tuple[float, float]:
         """The amount per second, and the mean seconds of a wait, over the windows. Changes nothing."""
         number, seconds = self._windows
-        samples = [each for each in self._samples if now - each.last < number * seconds]
+        samples = [sample for sample in self._samples if now - sample.last < number * seconds]
         if not samples:
             return 0.0, 0.0
         span = now - samples[0].began
         span += max(0, number - 1 - span // seconds) * seconds  # as in `wait`
-        waits = sum(each.waits for each in samples)
-        rate = sum(each.amount for each in samples) / max(span, 0.001)
-        return rate, sum(each.waited for each in samples) / max(waits, 1)
+        waits = sum(sample.waits for sample in samples)
+        rate = sum(sample.amount for sample in samples) / max(span, 0.001)
+        return rate, sum(sample.waited for sample in samples) / max(waits, 1)
 
     def _expire(self, now: float) -> None:
         samples = self._samples
         (number, seconds) = self._windows
         while samples and now - samples[0].last >= number * seconds:
             del samples[0]
-            self._total = sum([each.amount for each in samples])
+            self._total = sum([sample.amount for sample in samples])
 
 
 class Buckets[B: TokenBucket | RateBucket]:

@@ -42,7 +42,9 @@ def client_limits(stored: StoredQuotas, user: str, client_id: str) -> dict[Quota
     """The quotas of a client. Each kind comes from the most specific entity that has this kind."""
     users = QuotaEntityPart(USER, user), QuotaEntityPart(USER, None)
     ids = QuotaEntityPart(CLIENT_ID, client_id), QuotaEntityPart(CLIENT_ID, None)
-    by_precedence = [entity for each in users for entity in ((ids[0], each), (ids[1], each), (each,))]
+    by_precedence = [
+        entity for user_part in users for entity in ((ids[0], user_part), (ids[1], user_part), (user_part,))
+    ]
     names = {USER: user, CLIENT_ID: client_id}
     limits: dict[QuotaKind, Limit] = {}
     for entity in (*by_precedence, ids[:1], ids[1:]):

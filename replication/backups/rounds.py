@@ -78,7 +78,7 @@ def restore_alike(old: MetadataImage, new: MetadataImage) -> bool:
 
     changed = MetadataDelta(old, new).changed_topics
     if len(old.topics) != len(new.topics) or any(
-        saved(each) != saved(old.topics.get(each.name)) for each in changed
+        saved(changed_topic) != saved(old.topics.get(changed_topic.name)) for changed_topic in changed
     ):
         return False
     transient = {name: getattr(EMPTY_IMAGE, name) for name in _TRANSIENT_FIELDS}

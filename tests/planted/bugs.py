@@ -382,8 +382,8 @@ BUGS = {
     ),
     "returned-partition-idles": PlantedEdit(
         "coordinator.group.consumer.reconciliation:_advance",
-        "each in progress.revoking or is_free(each)",
-        "is_free(each) and each not in progress.revoking",
+        "partition in progress.revoking or is_free(partition)",
+        "is_free(partition) and partition not in progress.revoking",
         "coordinator/group/test_consumer_groups.py",
         "test_a_partition_comes_back_while_it_is_being_given_up",
     ),

@@ -140,7 +140,9 @@ def _final(read: list[StoredRecord]) -> dict[bytes | None, StoredRecord]:
 def stored_records(batches: Iterable[bytes]) -> list[StoredRecord]:
     """The records of whole batches."""
     return [
-        StoredRecord(each.offset, each.key, each.value) for batch in batches for each in records(batch, 0)
+        StoredRecord(record.offset, record.key, record.value)
+        for batch in batches
+        for record in records(batch, 0)
     ]
 
 
@@ -180,7 +182,7 @@ def read_committed(replica: LocalReplica, start: int, end: int, size: int) -> It
 
 def kept_by_consumer(data: bytes, aborted: Iterable[tuple[int, int]]) -> Iterator[bytes]:
     """The data batches of one fetch that are not in the `aborted` transactions: producer ids and offsets."""
-    announced = sorted(aborted, key=lambda each: -each[1])
+    announced = sorted(aborted, key=lambda transaction: -transaction[1])
     aborting: set[int] = set()
     for position, header in headers(data):
         batch = data[position : position + header.size]

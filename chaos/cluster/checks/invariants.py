@@ -331,8 +331,10 @@ class ReplicationInvariants:
 
     def pruned_to(self, key: TopicIdPartition, brokers: Iterable[int]) -> int:
         """The offset below which the share coordinator has deleted records, on these brokers or earlier."""
-        replicas = (self._view.replica(each, key) for each in brokers)
-        starts = [each.log.start_offset for each in replicas if each is not None and _is_pruned(each)]
+        replicas = (self._view.replica(broker_id, key) for broker_id in brokers)
+        starts = [
+            replica.log.start_offset for replica in replicas if replica is not None and _is_pruned(replica)
+        ]
         return max([self._truth(key).pruned_to, *starts])
 
     def committed_batches(self, key: TopicIdPartition) -> list[bytes]:

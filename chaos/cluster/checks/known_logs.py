@@ -147,7 +147,7 @@ def peek(log: Log, offset: int, end: int, contents: dict[KnownBatch, bytes]) -> 
     Adds the bytes of new batches to `contents`.
     """
     segments = log.integrity._content.segments
-    damage = [each.damage[:] for each in segments.all]
+    damage = [segment.damage[:] for segment in segments.all]
     suspects = dict(segments.files.suspects)
     state = dict(vars(log.integrity))
     try:

@@ -77,7 +77,7 @@ class Administrator(SimulatedClient):
     async def work(self, cluster: ClusterClient) -> None:
         due = {kind: self._next(mean) for kind, mean in self.every.items() if kind in self._actions}
         while due and not self.stopping.is_set():
-            kind = min(due, key=lambda each: due[each])
+            kind = min(due, key=lambda due_kind: due[due_kind])
             await self.sleep_until(due[kind])
             if self.stopping.is_set():
                 return

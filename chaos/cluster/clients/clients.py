@@ -134,7 +134,7 @@ class SimulatedClient:
     @property
     def addresses(self) -> str:
         """The bootstrap addresses."""
-        return ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.context.bootstrap)
+        return ",".join(f"{host(node_id)}:{KAFKA_PORT}" for node_id in self.context.bootstrap)
 
     async def work(self, cluster: ClusterClient) -> None:
         """Run the client's workload."""
@@ -265,7 +265,9 @@ class SimulatedReader(SimulatedClient):
                 if fetched and self.rng.random() < SEEK_CHANCE:
                     back = self.rng.randrange(MAX_SEEK_BACK)
                     positions = consumer.positions
-                    self.assign(consumer, {each: max(0, positions[each] - back) for each in partitions})
+                    self.assign(
+                        consumer, {partition: max(0, positions[partition] - back) for partition in partitions}
+                    )
 
     async def _poll(self, consumer: Consumer, timeout: float | None = None) -> list[Fetched]:
         try:
@@ -279,7 +281,7 @@ class SimulatedReader(SimulatedClient):
     def assign(self, consumer: Consumer, positions: dict[TopicPartition, int]) -> None:
         """Assign these positions and record the assignment."""
         self._assignment += 1
-        named = tuple((each.topic, each.partition) for each in positions)
+        named = tuple((partition.topic, partition.partition) for partition in positions)
         self.note(Assigned(self.name, self.now, self._assignment, named))
         consumer.assign(positions)
 
@@ -315,21 +317,21 @@ class LastReader(SimulatedReader):
         async with Consumer(cluster, ConsumerOptions(committed_only=True)) as consumer:
             ends = await consumer.offsets(partitions, LATEST)
             self.assign(consumer, dict.fromkeys(partitions, 0))
-            while any(consumer.positions[each] < ends[each] for each in partitions):
+            while any(consumer.positions[partition] < ends[partition] for partition in partitions):
                 self.note_poll(await self._poll(consumer))
-        for each in partitions:
-            self.note(ReadBack(self.name, self.now, *each, ends[each], committed_only=True))
+        for partition in partitions:
+            self.note(ReadBack(self.name, self.now, *partition, ends[partition], committed_only=True))
 
 
 def reads(fetched: list[Fetched]) -> tuple[Read, ...]:
     """Convert a poll's result to one `Read` per record."""
     return tuple(
         Read(
-            each.partition.topic,
-            each.partition.partition,
+            part.partition.topic,
+            part.partition.partition,
             record.offset,
             record_of(record.value, record.key or b""),
         )
-        for each in fetched
-        for record in each.records
+        for part in fetched
+        for record in part.records
     )

@@ -154,9 +154,9 @@ class ConsumerProtocolMember(SimulatedClient):
         self._epoch = response.member_epoch
         if response.assignment is not None:
             assigned = {
-                (each.topic_id, index)
-                for each in response.assignment.topic_partitions
-                for index in each.partitions
+                (topic.topic_id, index)
+                for topic in response.assignment.topic_partitions
+                for index in topic.partitions
             }
             self._release(self._owned - assigned)
             self._owned = frozenset(assigned)

@@ -80,7 +80,7 @@ class GroupClient(SimulatedClient):
 
     def _assigned(self, partitions: Iterable[TopicPartition]) -> None:
         self.assignment += 1
-        named = tuple((each.topic, each.partition) for each in partitions)
+        named = tuple((partition.topic, partition.partition) for partition in partitions)
         self.note(Assigned(self.name, self.now, self.assignment, named))
 
     def stays(self) -> bool:
@@ -98,9 +98,11 @@ class GroupClient(SimulatedClient):
         """Fetch and record the group's committed offsets."""
         began = self.now
         found = await consumer.committed(partitions)
-        for each in partitions:
-            offset = found[each].offset if each in found else None
-            self.note(OffsetFetched(self.name, self.now, consumer.options.group_id, *each, offset, began))
+        for partition in partitions:
+            offset = found[partition].offset if partition in found else None
+            self.note(
+                OffsetFetched(self.name, self.now, consumer.options.group_id, *partition, offset, began)
+            )
 
 
 class SimulatedMember(GroupClient):
@@ -130,8 +132,10 @@ class SimulatedMember(GroupClient):
             outcome = Outcome.REFUSED
             raise
         finally:
-            for each, offset in offsets.items():
-                self.note(Committed(self.name, self.now, self.group, *each, offset, outcome, began=began))
+            for partition, offset in offsets.items():
+                self.note(
+                    Committed(self.name, self.now, self.group, *partition, offset, outcome, began=began)
+                )
 
 
 class Copier(GroupClient):
@@ -171,8 +175,10 @@ class Copier(GroupClient):
         try:
             producer.begin()
             offsets = await self._send(producer, fetched, number)
-            for each, offset in offsets.items():
-                self.note(Committed(self.name, self.now, self.group, *each, offset, Outcome.UNKNOWN, number))
+            for partition, offset in offsets.items():
+                self.note(
+                    Committed(self.name, self.now, self.group, *partition, offset, Outcome.UNKNOWN, number)
+                )
             await producer.send_offsets(offsets, consumer.group_metadata)
             if self.rng.random() < LINGER_CHANCE:
                 await self.pause(0.5)
@@ -187,9 +193,9 @@ class Copier(GroupClient):
     ) -> dict[TopicPartition, int]:
         context = self.context
         offsets = {}
-        for each in fetched:
-            partition = each.partition.partition % context.partitions
-            for read, record in zip(reads([each]), each.records, strict=True):
+        for part in fetched:
+            partition = part.partition.partition % context.partitions
+            for read, record in zip(reads([part]), part.records, strict=True):
                 copy = context.recorder.new_record()
                 key = record.key or b""
                 sent = Sent(
@@ -199,8 +205,8 @@ class Copier(GroupClient):
                 self._unsettled[partition].append(copy)
                 value = encode_value(copy, self.name, key)
                 await producer.send(context.copies, value, key=key, partition=partition)
-            if each.records:
-                offsets[each.partition] = each.records[-1].offset + 1
+            if part.records:
+                offsets[part.partition] = part.records[-1].offset + 1
         return offsets
 
     async def _end(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:

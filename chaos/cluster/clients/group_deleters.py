@@ -95,8 +95,10 @@ class LastOffsetChecker(SimulatedClient):
 
 async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Commit for a group without members, with no retry. Raises KafkaError, CONNECTION_FAILURES."""
-    (topic,) = {each.topic for each in offsets}
-    positions = [CommittedPartition(each.partition, offset, -1, None) for each, offset in offsets.items()]
+    (topic,) = {partition.topic for partition in offsets}
+    positions = [
+        CommittedPartition(partition.partition, offset, -1, None) for partition, offset in offsets.items()
+    ]
     request = OffsetCommitRequest(group, -1, "", None, -1, [CommittedTopic(topic, None, positions)])
     async with asyncio.timeout(REQUEST_TIMEOUT):
         connection = await coordinator.connection()

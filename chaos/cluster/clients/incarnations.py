@@ -98,7 +98,9 @@ class _AliasConnection(Connection):
     def _with_id(self, request: Any) -> Any:
         """A Produce or a Fetch that names the topic by its id."""
         topic_id = self._incarnation.topic_id
-        return request._replace(partitions=[each._replace(topic=topic_id) for each in request.partitions])
+        return request._replace(
+            partitions=[partition._replace(topic=topic_id) for partition in request.partitions]
+        )
 
     @staticmethod
     def _rename(key: ApiKey, message: Any, name: str) -> None:
@@ -116,7 +118,9 @@ class _AliasConnection(Connection):
         response = sent.result()
         alias = self._incarnation.alias
         if key in BY_ID:
-            response = response._replace(results=[each._replace(topic=alias) for each in response.results])
+            response = response._replace(
+                results=[result._replace(topic=alias) for result in response.results]
+            )
         else:
             self._rename(key, response, alias)
         translated.set_result(response)

@@ -120,7 +120,7 @@ class OperatorClient(SimulatedClient):
             except CONNECTION_FAILURES:
                 pass
             else:
-                errors = [ErrorCode(each.error_code) for each in results(response) if each.error_code]
+                errors = [ErrorCode(result.error_code) for result in results(response) if result.error_code]
                 if not errors:
                     return
                 if not all(error.retriable for error in errors):

@@ -58,7 +58,7 @@ class EndOffsetReader(SimulatedClient):
     """Asks for the end offsets. The invariants check the leaders' answers (KIP-207)."""
 
     async def work(self, cluster: ClusterClient) -> None:
-        partitions = [TopicPartition(self.context.topic, each) for each in range(self.context.partitions)]
+        partitions = [TopicPartition(self.context.topic, index) for index in range(self.context.partitions)]
         async with Consumer(cluster) as consumer:
             while not self.stopping.is_set():
                 with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):

@@ -92,7 +92,7 @@ class TopicRecreator(SimulatedClient):
         )
         options = ClusterOptions(client_id=self.name)
         async with IncarnationCluster(self.addresses, options, self.dial, incarnation) as view:
-            tasks = [asyncio.create_task(each.work(view)) for each in clients]
+            tasks = [asyncio.create_task(client.work(view)) for client in clients]
             least, more = LIFETIME
             await self.sleep_until(self.now + least + self.rng.expovariate(1.0 / more))
             if self.stopping.is_set():

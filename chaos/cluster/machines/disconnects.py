@@ -37,11 +37,13 @@ def disconnect_node(
     streams: Streams, machines: Collection[Machine], node: int, disconnect: Disconnect
 ) -> Callable[[], None]:
     """Break some connections of a node, and return the function that heals them."""
-    others = [each for each in machines if each.node_id != node]
+    others = [machine for machine in machines if machine.node_id != node]
     if disconnect in (Disconnect.BROKERS, Disconnect.CONTROLLERS):
-        others = [each for each in others if each.is_controller == (disconnect is Disconnect.CONTROLLERS)]
-    outgoing = [(node, each.node_id) for each in others]
-    incoming = [(each.node_id, node) for each in others]
+        others = [
+            machine for machine in others if machine.is_controller == (disconnect is Disconnect.CONTROLLERS)
+        ]
+    outgoing = [(node, machine.node_id) for machine in others]
+    incoming = [(machine.node_id, node) for machine in others]
     directions: list[tuple[int, int]] = []
     ports: list[int] = []
     match disconnect:

@@ -303,7 +303,7 @@ class ProcessLoop:
         self.simulator.futures_created = task.number
         task.__init__(coro, loop=self._self, name=name or "", context=context)  # type: ignore[misc]
         if len(self._tasks) >= self._tasks_limit:
-            self._tasks = [each for each in self._tasks if not each.done()]
+            self._tasks = [known_task for known_task in self._tasks if not known_task.done()]
             self._tasks_limit = 2 * len(self._tasks) + 64
         self._tasks.append(task)
         return task

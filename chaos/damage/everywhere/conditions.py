@@ -52,7 +52,7 @@ def draw_conditions(plan: Plan) -> Conditions:
     rng = plan.chance("everywhere")
     replicas = rng.choice((1, 2, 2, 3, 3, 3))
     compacts = rng.random() < 0.25
-    harms = tuple(each for each in HARMS if rng.random() < (0.25 if each == FOREIGN else 0.5))
+    harms = tuple(harm for harm in HARMS if rng.random() < (0.25 if harm == FOREIGN else 0.5))
     drawn = Conditions(
         replicas=replicas,
         min_isr=rng.choice((1, 2)),
@@ -63,7 +63,7 @@ def draw_conditions(plan: Plan) -> Conditions:
         compacts=compacts,
         expires=not compacts and rng.random() < 0.2,
         deletes_records=not compacts and rng.random() < 0.2,
-        states=rng.choice((*((each,) for each in STATES), STATES, STATES)),
+        states=rng.choice((*((state,) for state in STATES), STATES, STATES)),
         harms=harms or (rng.choice(HARMS),),
         targets=rng.choice(((SEGMENTS,), (SEGMENTS, ENTRIES), (SEGMENTS, SEGMENTS, ENTRIES, OTHER_FILES))),
         most_harms=rng.choice((1, 1, 2, 4)),

@@ -41,7 +41,7 @@ class DiskBefore:
 
     def __init__(self, storage: RottingStorage, synced: int) -> None:
         self._storage = storage
-        self._files = {each: storage.content(each) for each in log_files(storage)}
+        self._files = {path: storage.content(path) for path in log_files(storage)}
         stored = read_offsets(storage, LOG_DIR, RECOVERY_POINTS) or {}
         self.recovery_point = max(synced, stored.get((TOPIC, 0), 0))
 
@@ -77,7 +77,7 @@ class DiskBefore:
     def has_lost_its_end_unseen(self) -> bool:
         """Whether the last segment has lost whole, unsynced batches at its end, which no recovery notices."""
         path = max(
-            (each for each, content in self._files.items() if each.endswith(LOG) and content), default=""
+            (file for file, content in self._files.items() if file.endswith(LOG) and content), default=""
         )
         size = len(self._storage.content(path)) if self._storage.exists(path) else 0
         batches = whole_batches(self._files.get(path, b""))
@@ -126,7 +126,7 @@ def _entries_beside(storage: RottingStorage, segment: str) -> bytes:
 
 def log_files(storage: RottingStorage, directory: str = DIRECTORY) -> list[str]:
     """The paths of a log's files."""
-    return [each for each in storage.paths() if directory_of(each) == directory]
+    return [path for path in storage.paths() if directory_of(path) == directory]
 
 
 def has_all_entries(storage: RottingStorage, segment: str) -> bool:
@@ -149,5 +149,5 @@ def rotten_batches(storage: RottingStorage) -> Iterator[BatchHeader]:
 
 def is_set_aside(storage: RottingStorage, batch: bytes) -> bool:
     """Whether a stray log has the batch."""
-    strays = (each for each in storage.paths() if directory_of(each).endswith("-stray"))
-    return any(batch in storage.content(each) for each in strays)
+    strays = (path for path in storage.paths() if directory_of(path).endswith("-stray"))
+    return any(batch in storage.content(path) for path in strays)

@@ -142,7 +142,7 @@ class EverywhereHistory(ScriptedCluster):
                 self._storage(broker).evict()
             if self._rng.random() < 0.5:
                 self._stop_all(
-                    {each: self._rng.choice((drawn.STOPPED, drawn.KILLED)) for each in self._brokers}
+                    {broker: self._rng.choice((drawn.STOPPED, drawn.KILLED)) for broker in self._brokers}
                 )
                 self._start_all()
                 self._settle("after the last restart")
@@ -163,7 +163,7 @@ class EverywhereHistory(ScriptedCluster):
         return storage
 
     def _running(self) -> list[int]:
-        return [each for each in self._brokers if self._machines[each].process is not None]
+        return [broker for broker in self._brokers if self._machines[broker].process is not None]
 
     def _leader(self, topic: str = TOPIC) -> LocalReplica | None:
         """The elected replica, if it has taken its role."""
@@ -282,8 +282,8 @@ class EverywhereHistory(ScriptedCluster):
     def _deletable_end(self) -> int:
         """The highest log start that DeleteRecords and retention allow."""
         oldest_ms = self._now_ms - RETENTION_MS if self._conditions.expires else 0
-        batches = (each.header for each in self._ledger.batches.values())
-        expired = (each.next_offset for each in batches if each.max_timestamp <= oldest_ms)
+        batches = (written.header for written in self._ledger.batches.values())
+        expired = (header.next_offset for header in batches if header.max_timestamp <= oldest_ms)
         return max([self._deleted_to, *expired])
 
     # -- before the damage ------------------------------------------------------------------------
@@ -329,7 +329,7 @@ class EverywhereHistory(ScriptedCluster):
 
     def _stop_all(self, states: dict[int, str]) -> None:
         """Stop the brokers that are not to run on: all at once, or one after the other."""
-        stopping = [each for each in self._running() if states[each] != drawn.RUNNING]
+        stopping = [broker for broker in self._running() if states[broker] != drawn.RUNNING]
         self._rng.shuffle(stopping)
         for broker in stopping:
             self._begin_stop(broker, is_clean=states[broker] == drawn.STOPPED)
@@ -340,9 +340,11 @@ class EverywhereHistory(ScriptedCluster):
 
     def _damage_all(self) -> None:
         conditions = self._conditions
-        states = {each: self._rng.choice(conditions.states) for each in self._brokers}
+        states = {broker: self._rng.choice(conditions.states) for broker in self._brokers}
         self._stop_all(states)
-        before = {each: DiskBefore(self._storage(each), self._synced.get(each, 0)) for each in self._brokers}
+        before = {
+            broker: DiskBefore(self._storage(broker), self._synced.get(broker, 0)) for broker in self._brokers
+        }
         for broker in self._brokers:
             if states[broker] == drawn.POWER_LOST:
                 self._machines[broker].crash(power_lost=True)
@@ -351,17 +353,17 @@ class EverywhereHistory(ScriptedCluster):
             for number in range(self._rng.randint(1, conditions.most_harms)):
                 self._harm(broker, f"harm#{broker}{number}")
             before[broker].undo_rise_at_end(compacts=conditions.compacts)
-        if any(each.has_lost_its_end_unseen() for each in before.values()):
+        if any(disk.has_lost_its_end_unseen() for disk in before.values()):
             self._pauses = SHORT_PAUSES
-        replicas = [each.compare() for each in before.values()]
+        replicas = [disk.compare() for disk in before.values()]
         judge = Judge(self._ledger, replicas, compacts=conditions.compacts)
         self._judge = judge
         for broker, (copies, recovery_point, _) in zip(self._brokers, replicas, strict=True):
-            damaged = [each.header.base_offset for each in copies if not each.is_intact]
+            damaged = [copy.header.base_offset for copy in copies if not copy.is_intact]
             end = copies[-1].header.next_offset if copies else 0
             self.trace.note("damaged", broker, damaged, "recovery point", recovery_point, "end", end)
-            self._harms_only_old_records &= all(each < recovery_point for each in damaged)
-        self.trace.note("lost", sorted(each.header.base_offset for each in judge.lost), "hole", judge.hole)
+            self._harms_only_old_records &= all(offset < recovery_point for offset in damaged)
+        self.trace.note("lost", sorted(batch.header.base_offset for batch in judge.lost), "hole", judge.hole)
         self._count("a batch has no intact copy" if judge.lost else "each batch has an intact copy")
         self._has_written = False
 
@@ -371,9 +373,9 @@ class EverywhereHistory(ScriptedCluster):
         rng = self.plan.chance(name)
         harm = rng.choice(conditions.harms)
         target = rng.choice(conditions.targets)
-        files = [each for each in (*log_files(storage), *_CHECKPOINTS) if storage.exists(each)]
-        files = [each for each in files if storage.content(each) and not each.endswith(LEFTOVERS)]
-        files = [each for each in files if _target_of(each) == target]
+        files = [file for file in (*log_files(storage), *_CHECKPOINTS) if storage.exists(file)]
+        files = [file for file in files if storage.content(file) and not file.endswith(LEFTOVERS)]
+        files = [file for file in files if _target_of(file) == target]
         if not files or not self.plan.has(name):
             return
         path = rng.choice((files[-1], rng.choice(files), rng.choice(files)))
@@ -388,7 +390,7 @@ class EverywhereHistory(ScriptedCluster):
             return
         twin = path.replace(DIRECTORY, log_directory(TWIN, 0))
         sources = [twin] if harm == FOREIGN and storage.exists(twin) else files
-        content = harmed(storage.on_medium(path), harm, [storage.content(each) for each in sources], rng)
+        content = harmed(storage.on_medium(path), harm, [storage.content(file) for file in sources], rng)
         if conditions.spares_cache and harm in IN_PLACE and storage.is_synced(path):
             storage.rot_medium(path, content)
             self._count("the medium differs from the cache")
@@ -410,7 +412,7 @@ class EverywhereHistory(ScriptedCluster):
     # -- the recovery -----------------------------------------------------------------------------
 
     def _start_all(self) -> None:
-        stopped = [each for each in self._brokers if each not in self._running()]
+        stopped = [broker for broker in self._brokers if broker not in self._running()]
         self._rng.shuffle(stopped)
         self._writes_end = self.simulator.now + BUSY_TIME
         for broker in stopped:
@@ -532,24 +534,27 @@ class EverywhereHistory(ScriptedCluster):
                 yield f"broker {broker} is out of sync: {replica!r}"
             elif replica.log.integrity.ranges:
                 yield f"broker {broker} is damaged: {replica.log.integrity.ranges}"
-            elif not all(self._storage(broker).exists(each.file.path) for each in replica.log.view.segments):
+            elif not all(
+                self._storage(broker).exists(segment.file.path) for segment in replica.log.view.segments
+            ):
                 yield f"broker {broker} has a segment without a file"
             elif replica.high_watermark != leader.log.end_offset:
                 yield f"broker {broker} has {replica!r}, and the leader {leader!r}"
             elif any(
-                each.next_offset > replica.log.start_offset for each in rotten_batches(self._storage(broker))
+                header.next_offset > replica.log.start_offset
+                for header in rotten_batches(self._storage(broker))
             ):
                 yield f"broker {broker} has a corrupt batch on its medium"
         for broker in self._brokers:
-            yield from (f"broker {broker} {each}" for each in self._wrong_answers(broker, leader))
+            yield from (f"broker {broker} {problem}" for problem in self._wrong_answers(broker, leader))
 
     def _wrong_answers(self, broker: int, leader: LocalReplica) -> Iterator[str]:
         def is_kept(batch: bytes) -> bool:
-            return any(is_set_aside(self._storage(each), batch) for each in self._brokers)
+            return any(is_set_aside(self._storage(broker_id), batch) for broker_id in self._brokers)
 
         # After a discard, a follower's entries may show it an open transaction that its leader has forgotten.
-        logs = [each.log for each in (leader, self._replica_on(broker)) if each is not None]
-        is_decided = self._has_ended_transactions or all(each.first_undecided() is None for each in logs)
+        logs = [replica.log for replica in (leader, self._replica_on(broker)) if replica is not None]
+        is_decided = self._has_ended_transactions or all(log.first_undecided() is None for log in logs)
         for read_committed in (False, True):
             served, refusal = self._read(broker, read_committed=read_committed)
             if refusal:
@@ -562,7 +567,7 @@ class EverywhereHistory(ScriptedCluster):
             if not self._conditions.compacts:
                 others, _ = self._read(leader.local_id, read_committed=read_committed)
                 different = set(stored_records(served)) ^ set(stored_records(others))
-                if any(each.offset >= self._deletable_end() for each in different):
+                if any(record.offset >= self._deletable_end() for record in different):
                     yield "has other records than the leader"
 
     def _read(self, broker: int, *, read_committed: bool) -> tuple[list[bytes], str | None]:

@@ -29,19 +29,21 @@ class Judge:
         self._replicas = replicas
         self._compacts = compacts
         self._earlier = set(ledger.acknowledged())
-        copies = [copy for each in replicas for copy in each.copies if self._original(copy) in self._earlier]
-        self._intact = {self._original(each): each.data for each in copies if each.is_intact}
-        intact = set(stored_records(each.data for each in copies if each.is_intact))
-        damaged = [each for each in copies if not each.is_intact]
+        copies = [
+            copy for replica in replicas for copy in replica.copies if self._original(copy) in self._earlier
+        ]
+        self._intact = {self._original(copy): copy.data for copy in copies if copy.is_intact}
+        intact = set(stored_records(copy.data for copy in copies if copy.is_intact))
+        damaged = [copy for copy in copies if not copy.is_intact]
         are_known_alike = (
-            all(each.keeps_entries for each in replicas) and not self._have_compacted_differently()
+            all(replica.keeps_entries for replica in replicas) and not self._have_compacted_differently()
         )
         if compacts and not are_known_alike and not self._has_intact_replica():
-            self.lost = {self._original(each) for each in damaged}
-            self._lost_records = set(stored_records(each.data for each in damaged))
+            self.lost = {self._original(copy) for copy in damaged}
+            self._lost_records = set(stored_records(copy.data for copy in damaged))
         else:
-            self.lost = {self._original(each) for each in damaged} - self._intact.keys()
-            self._lost_records = set(stored_records(each.data for each in damaged)) - intact
+            self.lost = {self._original(copy) for copy in damaged} - self._intact.keys()
+            self._lost_records = set(stored_records(copy.data for copy in damaged)) - intact
         self.hole = min(self._holes(), default=inf)
         """The first offset without an intact copy that lies above a replica's recovery point."""
 
@@ -49,7 +51,7 @@ class Judge:
         return self._ledger.batches[copy.header.base_offset, copy.header.partition_leader_epoch]
 
     def _have_compacted_differently(self) -> bool:
-        logs = [each.copies for each in self._replicas if each.copies]
+        logs = [replica.copies for replica in self._replicas if replica.copies]
         pairs = (
             (one, other)
             for first in logs
@@ -59,12 +61,12 @@ class Judge:
         return any(one.data != other.data and self._original(one) in self._earlier for one, other in pairs)
 
     def _has_intact_replica(self) -> bool:
-        end = max(each.header.next_offset for each in self._earlier)
+        end = max(batch.header.next_offset for batch in self._earlier)
         return any(
-            each.copies
-            and each.copies[-1].header.next_offset >= end
-            and all(c.is_intact for c in each.copies)
-            for each in self._replicas
+            replica.copies
+            and replica.copies[-1].header.next_offset >= end
+            and all(c.is_intact for c in replica.copies)
+            for replica in self._replicas
         )
 
     def _holes(self) -> Iterator[int]:
@@ -83,7 +85,7 @@ class Judge:
 
     def may_give_up(self, start: int, end: int) -> bool:
         """Whether a range of offsets has a batch of which no replica has an intact copy."""
-        return any(each.header.base_offset < end and start < each.header.next_offset for each in self.lost)
+        return any(batch.header.base_offset < end and start < batch.header.next_offset for batch in self.lost)
 
     def keeps_marker(self, marker: Written | None) -> bool:
         """Whether a transaction's marker is left, or a synced entry that restores the marker."""
@@ -91,7 +93,7 @@ class Judge:
             return marker is not None
         end = marker.header.next_offset
         return end <= self.hole and any(
-            each.keeps_entries and end <= each.recovery_point for each in self._replicas
+            replica.keeps_entries and end <= replica.recovery_point for replica in self._replicas
         )
 
     # -- what is served ---------------------------------------------------------------------------
@@ -139,7 +141,7 @@ class Judge:
                 yield f"lacks offset {record.offset} behind a hole, and no stray log has it"
         if self._compacts and read_committed:
             for key, record in {
-                each.key: each for each in sorted(found, key=lambda each: each.offset)
+                record.key: record for record in sorted(found, key=lambda record: record.offset)
             }.items():
                 if record.value is not None and record.offset < last_of_key.get(key, record).offset:
                     yield f"ends with offset {record.offset} for a key that {last_of_key[key]} has replaced"

@@ -115,4 +115,4 @@ class Ledger:
 
     def acknowledged(self) -> list[Written]:
         """The acknowledged batches, in the order of their appends."""
-        return [each for each in self.batches.values() if each.is_acknowledged]
+        return [written for written in self.batches.values() if written.is_acknowledged]

@@ -56,7 +56,9 @@ class RottingStorage(DamageableStorage):
 
     def _forget_rot(self, inode: object, positions: range) -> None:
         if rot := self._rot.get(inode):
-            self._rot[inode] = {each: value for each, value in rot.items() if each not in positions}
+            self._rot[inode] = {
+                position: value for position, value in rot.items() if position not in positions
+            }
 
 
 class _Cache(PageCache):

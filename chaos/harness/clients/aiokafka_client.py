@@ -131,7 +131,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
     async def on_partitions_assigned(self, assigned: Any) -> None:
         """Called by aiokafka."""
         self._to_commit.clear()
-        self._journal.assigned((each.topic, each.partition) for each in assigned)
+        self._journal.assigned((partition.topic, partition.partition) for partition in assigned)
 
 
 async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:

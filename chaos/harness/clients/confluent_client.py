@@ -163,7 +163,7 @@ class _Member:
     def _assigned(self, _: Any, partitions: list[TopicPartition]) -> None:
         self._without_partitions_since = None
         self.to_commit.clear()
-        self._journal.assigned((each.topic, each.partition) for each in partitions)
+        self._journal.assigned((partition.topic, partition.partition) for partition in partitions)
 
     def _lost(self, *_: Any) -> None:
         self._without_partitions_since = time.monotonic()
@@ -191,10 +191,10 @@ class _Member:
         """Seek to the committed offsets; later records were not processed."""
         self.to_commit.clear()
         partitions = self.consumer.assignment()
-        self._journal.assigned((each.topic, each.partition) for each in partitions)
-        for each in self.consumer.committed(partitions, TIMEOUT):
-            each.offset = each.offset if each.offset >= 0 else OFFSET_BEGINNING
-            self.consumer.seek(each)
+        self._journal.assigned((partition.topic, partition.partition) for partition in partitions)
+        for partition in self.consumer.committed(partitions, TIMEOUT):
+            partition.offset = partition.offset if partition.offset >= 0 else OFFSET_BEGINNING
+            self.consumer.seek(partition)
 
     def everything_is_committed(self) -> bool:
         """True if the group has committed the end of every partition."""
@@ -203,10 +203,12 @@ class _Member:
         every = [TopicPartition(topic, index) for index in range(self._task.partitions)]
         began = time.monotonic()
         committed = self.consumer.committed(every, SHORT_TIMEOUT)
-        for each in committed:
-            self._journal.fetched((group, topic, each.partition), max(each.offset, -1), began)
-        ends = [self.consumer.get_watermark_offsets(each, SHORT_TIMEOUT)[1] for each in every]
-        return all(each.offset >= end or end == 0 for each, end in zip(committed, ends, strict=True))
+        for partition in committed:
+            self._journal.fetched((group, topic, partition.partition), max(partition.offset, -1), began)
+        ends = [self.consumer.get_watermark_offsets(partition, SHORT_TIMEOUT)[1] for partition in every]
+        return all(
+            partition.offset >= end or end == 0 for partition, end in zip(committed, ends, strict=True)
+        )
 
 
 def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
@@ -239,7 +241,7 @@ def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
             offsets=[TopicPartition(task.topic, index, offset) for index, offset in wanted.items()],
             asynchronous=False,
         )
-        refused = {each.partition for each in results or () if each.error is not None}
+        refused = {partition.partition for partition in results or () if partition.error is not None}
     except KafkaException as failure:
         refused = set()
         fenced = failure.args[0].code() in _FENCED

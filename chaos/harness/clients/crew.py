@@ -74,7 +74,7 @@ class Crew:
 
     async def revive(self) -> None:
         """Let new processes go on with the work of the killed clients. Raises CrewError."""
-        killed = [each for each in self._members.values() if each.watch and each.watch.cancelled()]
+        killed = [member for member in self._members.values() if member.watch and member.watch.cancelled()]
         await concurrently([self._replace(member) for member in killed])
         for member in killed:
             member.watch = asyncio.create_task(self._watch(member))
@@ -150,8 +150,8 @@ class Crew:
         members = self._of([ClientRole.COPY]) or self._of([ClientRole.PRODUCE])
         self.read_journals()
         counts = [self._observations.clients[member.task.name] for member in members]
-        before = sum(each.acknowledged for each in counts)
-        while self.running(ClientRole.PRODUCE) and sum(each.acknowledged for each in counts) == before:
+        before = sum(count.acknowledged for count in counts)
+        while self.running(ClientRole.PRODUCE) and sum(count.acknowledged for count in counts) == before:
             await self.done(ClientRole.PRODUCE, timeout=0.1)
 
     def running(self, *roles: ClientRole) -> list[str]:

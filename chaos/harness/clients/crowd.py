@@ -95,7 +95,9 @@ class Crowd:
         """Send a single request, so that this client reconnects all the time."""
         response = await connection.send(ApiKey.METADATA, MetadataRequest((self._plan.topic,)))
         for topic in describe_topics(response):
-            self._led = [each.index for each in topic.partitions if each.leader == self._plan.broker]
+            self._led = [
+                partition.index for partition in topic.partitions if partition.leader == self._plan.broker
+            ]
 
     async def _list_topics(self, connection: Connection) -> None:
         while True:
@@ -133,7 +135,7 @@ class Crowd:
                 rack_id="",
             )
             response = await connection.send(ApiKey.FETCH, request)
-            if any(not each.error_code for each in response.results):
+            if any(not result.error_code for result in response.results):
                 self._note_served(ApiKey.FETCH)
 
     async def _commit(self, connection: Connection) -> None:

@@ -212,7 +212,7 @@ def events(journals: Iterable[Path], start: float) -> Iterator[Event]:
 
     Clients are named after their files. An incomplete last line from a killed writer is skipped.
     """
-    merged = heapq.merge(*(_lines(path) for path in journals), key=lambda each: each[0].at)
+    merged = heapq.merge(*(_lines(path) for path in journals), key=lambda line: line[0].at)
     for line, client in merged:
         yield from _events(client, line._replace(at=line.at - start), start)
 

@@ -100,7 +100,9 @@ async def read_back(task: Task, journal: ClientJournal, stop: Stop) -> None:
         left = set(partitions)
         while left and not stop.asked:
             journal.polled(reads_of(await consumer.poll()), committed_only=True)
-            for partition in [each for each in left if consumer.positions[each] >= ends[each]]:
+            for partition in [
+                partition for partition in left if consumer.positions[partition] >= ends[partition]
+            ]:
                 journal.read_back(*partition, consumer.positions[partition])
                 left.discard(partition)
 
@@ -112,5 +114,5 @@ async def work(task: Task, journal: ClientJournal, stop: Stop) -> None:
     witness.note(HARNESS_QUEUE.declared(task.name, witness.now()))
     async with TappedCluster(witness, task.bootstrap, options_of(task)) as cluster:
         workers = (members.work, misbehave, misbehave)
-        await asyncio.gather(*(each(cluster, rng, lambda: stop.asked) for each in workers))
+        await asyncio.gather(*(worker(cluster, rng, lambda: stop.asked) for worker in workers))
         await members.drain(cluster, rng)

@@ -27,7 +27,7 @@ def options_of(task: Task) -> ClusterOptions:
 def reads_of(fetched: Iterable[Fetched]) -> list[Read]:
     """Convert a poll's result to journal form."""
     return [
-        Read(*each.partition, record.offset, record_of(record.value, record.key or b""))
-        for each in fetched
-        for record in each.records
+        Read(*part.partition, record.offset, record_of(record.value, record.key or b""))
+        for part in fetched
+        for record in part.records
     ]

@@ -82,12 +82,12 @@ class Observations:
     @property
     def acknowledged(self) -> int:
         """Records of producers and copiers together."""
-        return sum(each.acknowledged for each in self.clients.values())
+        return sum(counts.acknowledged for counts in self.clients.values())
 
     @property
     def read(self) -> int:
         """Records delivered to consumers, including redeliveries."""
-        return sum(each.read for each in self.clients.values())
+        return sum(counts.read for counts in self.clients.values())
 
     def take(self, client: str, line: JournalLine) -> None:
         """Process one line of the journal `client`; `a#2` is the second process of `a`."""

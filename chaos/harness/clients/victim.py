@@ -62,7 +62,7 @@ class Waits:
 
     @property
     def longest(self) -> float:
-        return max(max(each, default=0.0) for each in self.seconds.values())
+        return max(max(durations, default=0.0) for durations in self.seconds.values())
 
     def starvation(self, patience: float, write_patience: float | None = None) -> Iterator[str]:
         """Describe each failure, and each kind of request that has once waited for longer than `patience`.
@@ -105,8 +105,8 @@ class Victim:
                 connections[kind] = stack.enter_context(contextlib.closing(await opening))
             reader = asyncio.create_task(_noting_failure(READ, self._consume(connections.pop(READ)), waits))
             senders = [
-                asyncio.create_task(_noting_failure(kind, self._repeat(kind, each, waits), waits))
-                for kind, each in connections.items()
+                asyncio.create_task(_noting_failure(kind, self._repeat(kind, connection, waits), waits))
+                for kind, connection in connections.items()
             ]
             try:
                 yield waits
@@ -134,7 +134,7 @@ class Victim:
             try:
                 await self._request(kind, connection, len(began))
             finally:
-                waits.seconds[kind] += [time.monotonic() - each for each in began]
+                waits.seconds[kind] += [time.monotonic() - start for start in began]
 
     async def _request(self, kind: str, connection: Connection, count: int) -> None:
         _, topic, partition = self._place
@@ -179,7 +179,7 @@ class Victim:
     def _read_waits(self) -> Iterator[float]:
         ended = time.monotonic()
         for offset, acknowledged in self._acknowledged:
-            index = bisect_right(self._read, offset, key=lambda each: each[0])
+            index = bisect_right(self._read, offset, key=lambda read: read[0])
             yield max(0.0, (self._read[index][1] if index < len(self._read) else ended) - acknowledged)
 
 

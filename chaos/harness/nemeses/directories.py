@@ -62,7 +62,7 @@ class FailedDirectory(Nemesis):
     async def _is_offline(self, victim: int) -> bool:
         request = DescribeLogDirsRequest(topics=[])
         response = await self.stage.observer.client.call(victim, ApiKey.DESCRIBE_LOG_DIRS, request)
-        return any(each.error_code for each in response.results)
+        return any(result.error_code for result in response.results)
 
     async def heal(self) -> None:
         """Restart the broker with its disk, or with an empty disk."""

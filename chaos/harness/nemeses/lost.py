@@ -41,7 +41,7 @@ class LostMachine(Nemesis):
         await asyncio.to_thread(empty, stage.home(victim))
 
         async def is_replaced() -> bool:
-            return not any(each.replicas for each in (await self._status()).nodes if each.node_id == victim)
+            return not any(node.replicas for node in (await self._status()).nodes if node.node_id == victim)
 
         await stage.observer.until(is_replaced)
         return f"node {victim}, a leader, is lost for good"
@@ -51,7 +51,7 @@ class LostMachine(Nemesis):
 
         async def rests() -> bool:
             status = await self._status()
-            is_up = all(each.state == "up" for each in status.nodes)
+            is_up = all(node.state == "up" for node in status.nodes)
             return is_up and status.state != "working"
 
         async def is_tidy() -> bool:
@@ -75,6 +75,6 @@ class LostMachine(Nemesis):
 
         async def is_set() -> bool:
             response = await self.stage.observer.client.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request)
-            return not any(each.error_code for each in response.responses)
+            return not any(result.error_code for result in response.responses)
 
         await self.stage.observer.until(is_set)

@@ -92,7 +92,7 @@ class Overload(Nemesis):
         after = await until(self._leadership)
         await delete_big_topic(stage, victims_topic)
         stage.needless_failovers += (
-            f"under overload alone, {each}" for each in failovers_between(before, after)
+            f"under overload alone, {failover}" for failover in failovers_between(before, after)
         )
         loop = (await until(lambda: stage.call(DESCRIBE_LOAD, Nothing()))).loop
         delay = f"queueing delay {loop.client_delay_ms:,.0f} ms; " if loop else ""
@@ -107,7 +107,7 @@ class Overload(Nemesis):
             for topic in describe_topics(response)
             for partition in topic.partitions
         ]
-        newest = dict(sorted(reported, key=lambda each: each[1].leader_epoch))
+        newest = dict(sorted(reported, key=lambda report: report[1].leader_epoch))
         return Leadership((await observer.admin.quorum()).epoch, newest)
 
     @contextlib.asynccontextmanager
@@ -115,18 +115,18 @@ class Overload(Nemesis):
         """Run a crowd for each broker during the block. Raises StartError or CrewError."""
         crowds = [self._crowd(broker) for broker in self.stage.brokers]
         try:
-            await concurrently([each.start(timeout=None) for each in crowds])
+            await concurrently([crowd.start(timeout=None) for crowd in crowds])
             yield
-            for each in crowds:
-                if not each.running:
-                    raise CrewError(f"{each.name} ended early: {each.log_tail()}")
+            for crowd in crowds:
+                if not crowd.running:
+                    raise CrewError(f"{crowd.name} ended early: {crowd.log_tail()}")
         finally:
-            await asyncio.gather(*(each.kill() for each in crowds if each.running))
+            await asyncio.gather(*(crowd.kill() for crowd in crowds if crowd.running))
 
     def _crowd(self, broker: int) -> ManagedProcess:
         nodes = self.stage.nodes
         name = f"crowd-{broker}"
-        ports = {each.node_id: each.kafka_port for each in nodes.plan.nodes if each.kafka_port is not None}
+        ports = {node.node_id: node.kafka_port for node in nodes.plan.nodes if node.kafka_port is not None}
         plan = CrowdPlan(broker, ports, self._topic, logins_of(self.stage))
         command = module_command("chaos.harness.clients.crowd", msgspec.json.encode(plan).decode())
         return ManagedProcess(name, command, nodes.plan.directory / f"{name}.log")

@@ -89,7 +89,11 @@ def choose(
 
     if text is None or text.strip() == EVERY:
         wanted = [nemesis for nemesis in ALL if text is not None or nemesis.in_default]
-        return tuple(each.name for each in wanted if each is not StalledDirectory and not refusal_of(each))
+        return tuple(
+            wanted_nemesis.name
+            for wanted_nemesis in wanted
+            if wanted_nemesis is not StalledDirectory and not refusal_of(wanted_nemesis)
+        )
     names = parse_nemeses(text, [*NEMESES])
     for nemesis in _REPLACE_DIRECTORIES:
         if nemesis.name in names and StalledDirectory.name in names:

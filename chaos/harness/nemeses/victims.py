@@ -68,4 +68,4 @@ async def judged_victim(
     async with victim_at(stage, broker, topic, partition).watch() as waits:
         yield waits
     complaints = waits.starvation(patience, write_patience)
-    stage.starved += (f"under {fault}, at broker {broker}, {each}" for each in complaints)
+    stage.starved += (f"under {fault}, at broker {broker}, {complaint}" for complaint in complaints)

@@ -57,8 +57,8 @@ class ChangeVoters(Nemesis):
     async def _is_dynamic(self) -> bool:
         """Whether all voters have the first set of voters. Raises the feature otherwise."""
         quorum = await self.stage.observer.admin.quorum()
-        if all(each.directory_id for each in quorum.voters):
-            return all(each.log_end_offset >= quorum.high_watermark for each in quorum.voters)
+        if all(voter.directory_id for voter in quorum.voters):
+            return all(voter.log_end_offset >= quorum.high_watermark for voter in quorum.voters)
         update = UpdateFeaturesRequest.FeatureUpdateKey(
             feature=KRAFT_VERSION, max_version_level=1, upgrade_type=UpgradeType.UPGRADE
         )
@@ -69,8 +69,8 @@ class ChangeVoters(Nemesis):
     async def _find(self) -> tuple[Voter | None, Voter | None]:
         """The victim among the voters, and among the learners."""
         quorum = await self.stage.observer.admin.quorum()
-        voter = next((each for each in quorum.voters if each.node_id in self.hit), None)
-        return voter, next((each for each in quorum.observers if each.node_id in self.hit), None)
+        voter = next((member for member in quorum.voters if member.node_id in self.hit), None)
+        return voter, next((observer for observer in quorum.observers if observer.node_id in self.hit), None)
 
     async def _note_directory(self) -> bool:
         voter, learner = await self._find()
@@ -89,7 +89,7 @@ class ChangeVoters(Nemesis):
         voter, learner = await self._find()
         lost = None if self._lost is None else self._lost.directory_id
         if self._is_removed and learner is not None and learner.directory_id != lost:
-            listeners = [AddRaftVoterRequest.Listener(*each) for each in learner.listeners]
+            listeners = [AddRaftVoterRequest.Listener(*listener) for listener in learner.listeners]
             request = AddRaftVoterRequest(None, TIMEOUT_MS, learner.node_id, learner.directory_id, listeners)
             await self.stage.observer.client.call_any(ApiKey.ADD_RAFT_VOTER, request)
         return voter is not None and voter.directory_id != lost

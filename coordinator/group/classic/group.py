@@ -66,7 +66,7 @@ _MEMBER_OVERHEAD: Final = 24
 
 def metadata_sizes(protocols: tuple[Protocol, ...]) -> dict[str, int]:
     """The size of a member's metadata for each protocol. The first entry of a repeated protocol counts."""
-    return {each.name: len(each.metadata) for each in reversed(protocols)}
+    return {offer.name: len(offer.metadata) for offer in reversed(protocols)}
 
 
 class ClassicGroupMember(msgspec.Struct):
@@ -87,7 +87,7 @@ class ClassicGroupMember(msgspec.Struct):
 
     def metadata(self, protocol: str | None) -> bytes:
         """The member's metadata for `protocol`; empty if the protocol is not offered."""
-        return next((each.metadata for each in self.protocols if each.name == protocol), b"")
+        return next((offer.metadata for offer in self.protocols if offer.name == protocol), b"")
 
     def matches(self, protocols: tuple[Protocol, ...]) -> bool:
         """Whether the member offers exactly these protocols."""
@@ -141,18 +141,18 @@ class ClassicGroup(msgspec.Struct):
         group = cls(group_id, since_ms=value.since_ms, generation=value.generation, written=True)
         group.protocol_type = value.protocol_type or None
         group.protocol = value.protocol
-        for each in value.members:
-            protocols = (Protocol(value.protocol or "", each.subscription),)
+        for member in value.members:
+            protocols = (Protocol(value.protocol or "", member.subscription),)
             group.add(
                 ClassicGroupMember(
-                    each.member_id,
-                    each.instance_id,
-                    each.client_id,
-                    each.client_host,
-                    each.session_timeout_ms,
-                    each.rebalance_timeout_ms,
+                    member.member_id,
+                    member.instance_id,
+                    member.client_id,
+                    member.client_host,
+                    member.session_timeout_ms,
+                    member.rebalance_timeout_ms,
                     protocols,
-                    each.assignment,
+                    member.assignment,
                 )
             )
         group.leader = value.leader if value.leader in group.members else None
@@ -200,7 +200,7 @@ class ClassicGroup(msgspec.Struct):
     @property
     def rebalance_timeout(self) -> float:
         """The longest rebalance timeout of all members, in seconds."""
-        return max((each.rebalance_timeout_ms for each in self.members.values()), default=0) / 1000
+        return max((member.rebalance_timeout_ms for member in self.members.values()), default=0) / 1000
 
     @property
     def least_size(self) -> int:
@@ -241,14 +241,14 @@ class ClassicGroup(msgspec.Struct):
             return True
         if self.protocol_type != protocol_type:
             return False
-        return any(self.offered[each.name] == len(self.members) for each in protocols)
+        return any(self.offered[offer.name] == len(self.members) for offer in protocols)
 
     def elected_protocol(self) -> str:
         """The protocol that most members prefer, among the protocols that all offer."""
         candidates = {name for name, count in self.offered.items() if count == len(self.members)}
         votes: Counter[str] = Counter()
         for member in self.members.values():
-            votes[next(each.name for each in member.protocols if each.name in candidates)] += 1
+            votes[next(offer.name for offer in member.protocols if offer.name in candidates)] += 1
         return votes.most_common(1)[0][0]
 
     def subscribed(self) -> frozenset[str] | None:
@@ -266,8 +266,8 @@ class ClassicGroup(msgspec.Struct):
     def joined_members(self) -> tuple[JoinedMember, ...]:
         """The members as the leader's JoinGroup response lists them."""
         return tuple(
-            JoinedMember(each.member_id, each.instance_id, each.metadata(self.protocol))
-            for each in self.members.values()
+            JoinedMember(member.member_id, member.instance_id, member.metadata(self.protocol))
+            for member in self.members.values()
         )
 
     def departure(self, member_id: str, reason: Departure | Expiry, client_reason: str = "") -> MemberEvent:
@@ -342,7 +342,7 @@ class ClassicGroup(msgspec.Struct):
 
     def rename(self, member: ClassicGroupMember, member_id: str) -> None:
         """Give a returning static member its new id."""
-        self.members = {(member_id if each is member else key): each for key, each in self.members.items()}
+        self.members = {(member_id if other is member else key): other for key, other in self.members.items()}
         if self.leader == member.member_id:
             self.leader = member_id
         if member.member_id in self.unsynced:
@@ -382,7 +382,9 @@ class ClassicGroup(msgspec.Struct):
         """Make a joined member the leader; return False if no member has joined."""
         if self.leader in self.joining:
             return True
-        self.leader = next((each for each in self.members if each in self.joining), self.leader)
+        self.leader = next(
+            (member_id for member_id in self.members if member_id in self.joining), self.leader
+        )
         return self.leader in self.joining
 
     def begin_generation(self, now_ms: int, room: int) -> None:

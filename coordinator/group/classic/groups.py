@@ -351,8 +351,8 @@ class ClassicGroups:
         return pending_reply
 
     def _assign(self, group: ClassicGroup, command: SyncGroup, out: Effects, now: float, now_ms: int) -> None:
-        for each in group.members.values():
-            group.assign(each, bytes(command.assignments.get(each.member_id, b"")))
+        for member in group.members.values():
+            group.assign(member, bytes(command.assignments.get(member.member_id, b"")))
         if self._report_if_too_large(group, self._record_size(group), out):
             self.rebalancing.withhold_assignments(group, ErrorCode.GROUP_MAX_SIZE_REACHED, out, now)
             self.rebalancing.prepare(group, "the assignment is too large to be stored", out, now, now_ms)
@@ -392,7 +392,8 @@ class ClassicGroups:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         out = Effects()
         results = tuple(
-            (each, self._leave(group, each, command.reason, out, now, now_ms)) for each in command.members
+            (member, self._leave(group, member, command.reason, out, now, now_ms))
+            for member in command.members
         )
         self._forget_if_unused(group)
         return out.decision(LeaveReply(ErrorCode.NONE, results))

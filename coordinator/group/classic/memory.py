@@ -36,7 +36,7 @@ class HeldBytes(msgspec.Struct):
 
 def member_bytes(client_id: str, instance_id: str | None, protocols: tuple[Protocol, ...]) -> int:
     """Estimate a member's memory, without its assignment."""
-    offered = sum(_PROTOCOL_OBJECTS + len(each.name) + len(each.metadata) for each in protocols)
+    offered = sum(_PROTOCOL_OBJECTS + len(protocol.name) + len(protocol.metadata) for protocol in protocols)
     return _MEMBER_OBJECTS + len(client_id) + len(instance_id or "") + offered
 
 

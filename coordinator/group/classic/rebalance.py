@@ -171,7 +171,7 @@ class Rebalancing:
                 self.timers.put((group.group_id, None), now + delay)
             case CompletingRebalance() | Stable():
                 if group.unsynced:
-                    late = [group.departure(each, Expiry.SYNC) for each in sorted(group.unsynced)]
+                    late = [group.departure(member_id, Expiry.SYNC) for member_id in sorted(group.unsynced)]
                     for gone in late:
                         self._remove_member(group, gone, out)
                     self.prepare(group, late[0].cause, out, now, now_ms)

@@ -35,23 +35,25 @@ def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[d
 
     Topics with equal partition counts are split alike.
     """
-    order = sorted(members, key=lambda each: (each.instance_id is None, each.instance_id or each.member_id))
-    given: dict[str, list[TopicIdPartition]] = {each.member_id: [] for each in members}
+    order = sorted(
+        members, key=lambda member: (member.instance_id is None, member.instance_id or member.member_id)
+    )
+    given: dict[str, list[TopicIdPartition]] = {member.member_id: [] for member in members}
     for topic_id, count in topics.items():
         yield len(order) + count
-        subscribers = [each for each in order if topic_id in each.topics]
+        subscribers = [member for member in order if topic_id in member.topics]
         start = 0
-        for position, each in enumerate(subscribers):
+        for position, member in enumerate(subscribers):
             share = count // len(subscribers) + (position < count % len(subscribers))
-            given[each.member_id] += [(topic_id, number) for number in range(start, start + share)]
+            given[member.member_id] += [(topic_id, number) for number in range(start, start + share)]
             start += share
     return (yield from _frozen(given))
 
 
 def assign_uniform(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
     """Balance partitions as evenly as the subscriptions allow, with as few moves as possible."""
-    order = sorted(members, key=lambda each: each.member_id)
-    wanted = {each.topics for each in members}
+    order = sorted(members, key=lambda member: member.member_id)
+    wanted = {member.topics for member in members}
     if len(wanted) == 1:
         return (yield from _assign_alike(order, topics))
     return (yield from _Mixed(order, topics).assign())
@@ -74,16 +76,16 @@ def _assign_alike(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[
     given = {}
     for member in members:
         yield 2 + len(member.previous)
-        given[member.member_id] = sorted(each for each in member.previous if each in free)
+        given[member.member_id] = sorted(partition for partition in member.previous if partition in free)
     share, extra = divmod(len(free), len(given))
     # The members with the most partitions keep the extra partitions.
     order = sorted(given, key=lambda member_id: -len(given[member_id]))
     shares = {member_id: share + (position < extra) for position, member_id in enumerate(order)}
     for member_id, partitions in given.items():
         yield 1 + len(partitions) // 2
-        partitions[:] = [each for each in partitions if each in free][: shares[member_id]]
-        for each in partitions:
-            del free[each]
+        partitions[:] = [partition for partition in partitions if partition in free][: shares[member_id]]
+        for partition in partitions:
+            del free[partition]
     rest = iter(free)
     for member_id, partitions in given.items():
         yield 1
@@ -121,11 +123,11 @@ class _Mixed:
         self._load[member_id] += 1
 
     def assign(self) -> Work[dict[str, PartitionSet]]:
-        for each in self._members:
-            yield 1 + len(each.topics) + len(each.previous)
-            self._enter(each)
+        for member in self._members:
+            yield 1 + len(member.topics) + len(member.previous)
+            self._enter(member)
         # Topics with few subscribers come first, since they leave the least choice.
-        for topic_id in sorted(self._subscribers, key=lambda each: len(self._subscribers[each])):
+        for topic_id in sorted(self._subscribers, key=lambda topic_id: len(self._subscribers[topic_id])):
             yield self._cost(topic_id)
             self._assign_unowned(topic_id)
         moved = True
@@ -213,8 +215,8 @@ def changed_targets(
             names = group.topics_of(member)
             yield len(names)
             existing = topics.existing(names)
-            wanted[subscription] = frozenset(each.topic_id for each in existing)
-            counts.update({each.topic_id: each.partitions for each in existing})
+            wanted[subscription] = frozenset(topic.topic_id for topic in existing)
+            counts.update({topic.topic_id: topic.partitions for topic in existing})
         previous = group.targets.get(member.member_id, NOTHING)
         assignees.append(Assignee(member.member_id, member.instance_id, wanted[subscription], previous))
     changed = {}

@@ -103,7 +103,7 @@ class BackgroundAssignments:
             if isinstance(step, Done):
                 continue
             self._rounds[group_id] = steps
-            if step is not None and any(isinstance(each, GroupAssigned) for each in step.events):
+            if step is not None and any(isinstance(event, GroupAssigned) for event in step.events):
                 self._assigned_at[group_id] = now
             yield step
 

@@ -70,7 +70,7 @@ class ClassicMembers:
         """Handle JoinGroup. Raises KafkaError."""
         group = self._groups.groups[command.group_id]
         self._groups.check_room(group, command.member_id, command.instance_id)
-        names = [each.name for each in command.protocols]
+        names = [offer.name for offer in command.protocols]
         if command.protocol_type != CONSUMER_PROTOCOL_TYPE or not group.supports(names):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         is_new = command.member_id == UNKNOWN_MEMBER

@@ -143,7 +143,7 @@ class Draft:
             return NOTHING
         names = self.group.topics_of(self.group.members[member_id])
         name_of = self._topics.name_of
-        return frozenset(each for each in partitions if name_of(each[0]) not in names)
+        return frozenset(partition for partition in partitions if name_of(partition[0]) not in names)
 
     # -- the group --------------------------------------------------------------------------------
 
@@ -174,7 +174,7 @@ class Draft:
         """Write the topics that expressions match. Begin a new epoch for `reason`, or if a topic changed."""
         for regex in sorted(self.group.regexes.keys() - self.group.regex_users.keys()):
             self.write(RegexChange(self.group_id, regex, None))
-        for regex in [each for each in self.group.filters if each not in self.group.regex_users]:
+        for regex in [regex for regex in self.group.filters if regex not in self.group.regex_users]:
             del self.group.filters[regex]
         for regex, names in matches.items():
             known = self.group.regexes.get(regex)
@@ -223,19 +223,21 @@ class Draft:
 
     def evict(self, gone: Sequence[MemberEvent], now_ms: int) -> None:
         """Remove members, and start a new epoch."""
-        for each in gone:
-            self.remove(each.member_id)
+        for departure in gone:
+            self.remove(departure.member_id)
         self.check_topics(now_ms, gone[0].cause)
 
     def delete(self, out: Effects) -> None:
         """Write the group's tombstones to `out`."""
         group = self.group
         group_id = self.group_id
-        changes: list[GroupChange] = [ProgressChange(group_id, each, None) for each in group.members]
-        changes += [TargetChange(group_id, each, None) for each in group.members]
+        changes: list[GroupChange] = [
+            ProgressChange(group_id, member_id, None) for member_id in group.members
+        ]
+        changes += [TargetChange(group_id, member_id, None) for member_id in group.members]
         changes.append(TargetEpochChange(group_id, None))
-        changes += [MemberChange(group_id, each, None) for each in group.members]
-        changes += [RegexChange(group_id, each, None) for each in group.regexes]
+        changes += [MemberChange(group_id, member_id, None) for member_id in group.members]
+        changes += [RegexChange(group_id, regex, None) for regex in group.regexes]
         if group.has_old_metadata:
             changes.append(PartitionMetadataChange(group_id))
         changes.append(EpochChange(group_id, None))

@@ -136,8 +136,11 @@ def _member(member: ConsumerMember) -> bytes:
 def _classic(classic: ClassicMember) -> bytes:
     protocols = compact_array(
         (
-            compact_nullable(each.name) + unsigned(len(each.metadata) + 1) + each.metadata + _NO_TAGS
-            for each in classic.protocols
+            compact_nullable(protocol.name)
+            + unsigned(len(protocol.metadata) + 1)
+            + protocol.metadata
+            + _NO_TAGS
+            for protocol in classic.protocols
         ),
         len(classic.protocols),
     )
@@ -299,7 +302,7 @@ def _read_progress(reader: FieldReader) -> CurrentAssignment:
     revoking = read_partitions(reader, since)
     usual = max(epoch, 0)
     if usual in since.values():
-        since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != usual}
+        since = {partition: assigned_in for partition, assigned_in in since.items() if assigned_in != usual}
     return CurrentAssignment(epoch, previous_epoch, known, assigned, revoking, since)
 
 

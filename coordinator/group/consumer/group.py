@@ -146,7 +146,7 @@ class ConsumerGroup:
             _add(self.regex_users, member.regex, by)
         if member.classic is not None:
             self.classic_count += by
-            for name in {each.name for each in member.classic.protocols}:
+            for name in {protocol.name for protocol in member.classic.protocols}:
                 _add(self.offered, name, by)
 
     def _put_progress(self, member_id: str, progress: CurrentAssignment | None) -> None:
@@ -167,7 +167,7 @@ class ConsumerGroup:
             return "Empty"
         if self.epoch > self.target_epoch:
             return "Assigning"
-        if all(self.progress_of(each).is_at(self.target_epoch) for each in self.members):
+        if all(self.progress_of(member_id).is_at(self.target_epoch) for member_id in self.members):
             return "Stable"
         return "Reconciling"
 
@@ -200,7 +200,7 @@ class ConsumerGroup:
     def stale_regexes(self, version: int) -> list[str]:
         """Expressions in use that have not been matched against this version of the topics."""
         return sorted(
-            each for each in self.regex_users if self.checked != version or each not in self.regexes
+            regex for regex in self.regex_users if self.checked != version or regex not in self.regexes
         )
 
     def matches(self, topics: KnownTopics) -> Work[dict[str, tuple[str, ...]]]:
@@ -223,7 +223,7 @@ class ConsumerGroup:
 
     def assignor(self, default: str) -> str:
         """The assignor that most members request."""
-        votes = Counter(each.assignor for each in self.members.values() if each.assignor is not None)
+        votes = Counter(member.assignor for member in self.members.values() if member.assignor is not None)
         return max(sorted(votes), key=lambda name: votes[name]) if votes else default
 
     def supports(self, names: Iterable[str]) -> bool:

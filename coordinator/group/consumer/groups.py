@@ -168,7 +168,7 @@ class ConsumerGroups:
             else:
                 del self._late[group_id]
             # A member may have several expired timers, or may have returned meanwhile.
-            lost = {each.member_id: each for each in part if self._is_late(each)}
+            lost = {due.member_id: due for due in part if self._is_late(due)}
             for due in lost.values():
                 self.timeouts.expect(*due, now + REMOVAL_BACKOFF)
             if lost:
@@ -206,8 +206,8 @@ class ConsumerGroups:
         self._on_evicted(draft, gone, now, now_ms)
         if size_of(draft.out.records) > self._room():
             return  # the records will be refused, so the members stay and need their timers
-        for each in gone:
-            self.timeouts.forget(draft.group_id, each.member_id)
+        for departure in gone:
+            self.timeouts.forget(draft.group_id, departure.member_id)
         if not draft.group.members:
             self.background.forget(draft.group_id)
 
@@ -340,9 +340,9 @@ class ConsumerGroups:
 
         The member may have fetched the records before it learned its next epoch.
         """
-        for each in command.offsets:
-            topic = self.topics.get(each.topic)
-            partition = (b"" if topic is None else topic.topic_id, each.partition)
+        for offset in command.offsets:
+            topic = self.topics.get(offset.topic)
+            partition = (b"" if topic is None else topic.topic_id, offset.partition)
             if not progress.owns(partition) or command.generation < progress.owned_since(partition):
                 return False
         return True

@@ -84,7 +84,9 @@ class CurrentAssignment(msgspec.Struct, frozen=True):
         usual = max(epoch, 0)
         before = max(self.epoch, 0)
         kept = (assigned | revoking) - taken
-        since = {each: known for each in kept if (known := self.since.get(each, before)) != usual}
+        since = {
+            partition: known for partition in kept if (known := self.since.get(partition, before)) != usual
+        }
         return CurrentAssignment(epoch, self.epoch, state, assigned, revoking, since)
 
     def without(self, partitions: PartitionSet) -> CurrentAssignment:

@@ -119,7 +119,7 @@ class Migration:
         if self._policy is MigrationPolicy.DISABLED:  # the group could never get back to one protocol
             return ShardDecision((), JoinReply(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, UNKNOWN_MEMBER))
         try:
-            self._check_room(sum(len(each.metadata) for each in command.protocols))
+            self._check_room(sum(len(protocol.metadata) for protocol in command.protocols))
             return self.members.join(command, now, now_ms)
         except KafkaError as error:
             return ShardDecision((), JoinReply(error.code, UNKNOWN_MEMBER))
@@ -196,9 +196,9 @@ class Migration:
     def _evicted(self, draft: Draft, departures: Sequence[MemberEvent], now: float, now_ms: int) -> None:
         """See `ConsumerGroups`."""
         group = draft.group
-        gone = {each.member_id for each in departures}
+        gone = {departure.member_id for departure in departures}
         if 0 < len(group.members) - len(gone) <= group.classic_count:
-            left = [each for each in group.members.values() if each.member_id not in gone]
+            left = [member for member in group.members.values() if member.member_id not in gone]
             if self._downgraded(draft, left, departures[0].cause, now, now_ms):
                 return
         draft.evict(departures, now_ms)
@@ -240,7 +240,7 @@ class Migration:
     def _can_downgrade(self, members: list[ConsumerMember]) -> bool:
         return (
             self._policy.downgrades
-            and all(each.classic is not None for each in members)
+            and all(member.classic is not None for member in members)
             and len(members) <= self._classic.config.max_size
         )
 

@@ -72,6 +72,8 @@ def _advance(
         return progress.moved(epoch, MemberState.UNREVOKED_PARTITIONS, kept, revoking)
     missing = target.assignment - kept
     # Partitions that this member has just revoked can be reassigned to it at once.
-    taken = frozenset(each for each in missing if each in progress.revoking or is_free(each))
+    taken = frozenset(
+        partition for partition in missing if partition in progress.revoking or is_free(partition)
+    )
     state = MemberState.STABLE if taken == missing else MemberState.UNRELEASED_PARTITIONS
     return progress.moved(target.epoch, state, kept | taken, taken=taken)

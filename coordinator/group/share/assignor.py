@@ -43,14 +43,14 @@ def _spread(
     least, extras = divmod(sharing * len(pool), len(members))
     room = dict.fromkeys(pool, sharing)
     held: dict[str, list[TopicIdPartition]] = {member_id: [] for member_id in members}
-    before = {each: iter(sorted(room.keys() & current.get(each, ()))) for each in members}
+    before = {member: iter(sorted(room.keys() & current.get(member, ()))) for member in members}
     for member_id in members:
         _keep(held[member_id], before[member_id], room, least)
     for member_id in members:
         if extras and len(held[member_id]) == least:
             _keep(held[member_id], before[member_id], room, least + 1)
             extras -= len(held[member_id]) - least
-    places = deque(each for level in range(sharing) for each in pool if room[each] > level)
+    places = deque(member for level in range(sharing) for member in pool if room[member] > level)
     # Either no partition is shared, or `least` is 1. So nobody gets a partition twice here.
     for own in held.values():
         own += [places.popleft() for _ in range(least - len(own))]

@@ -61,7 +61,7 @@ class StoredTopics(msgspec.Struct, frozen=True):
     def names(self) -> dict[bytes, str]:
         """Every topic's name, by id."""
         known = {**self.initializing, **self.initialized}
-        return {topic_id: each.name for topic_id, each in known.items()} | dict(self.deleting)
+        return {topic_id: topic.name for topic_id, topic in known.items()} | dict(self.deleting)
 
 
 class ShareGroup:

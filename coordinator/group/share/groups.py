@@ -155,7 +155,7 @@ class ShareGroups:
         group_id = group.group_id
         epoch = group.epoch + 1
         out = Effects()
-        others = {each.topics for each in group.members.values() if each.member_id != member_id}
+        others = {member.topics for member in group.members.values() if member.member_id != member_id}
         out.records += formats.member_tombstones(group_id, member_id)
         out.records.append(formats.epoch_record(group_id, epoch, self._topics.hash_of_subscriptions(others)))
         event = MemberEvent.of(group_id, group.members[member_id], reason)
@@ -189,19 +189,23 @@ class ShareGroups:
 
     def listed(self) -> list[ListedGroup]:
         """Every share group."""
-        return [ListedGroup(each.group_id, SHARE, each.state, SHARE) for each in self.groups.values()]
+        return [ListedGroup(group.group_id, SHARE, group.state, SHARE) for group in self.groups.values()]
 
     def describe(self, group_id: str) -> DescribedShareGroup:
         """Raises KafkaError(GROUP_ID_NOT_FOUND)."""
         group = self._existing(group_id)
-        members = [(each, group.current.get(each.member_id, Current())) for each in group.members.values()]
+        members = [
+            (member, group.current.get(member.member_id, Current())) for member in group.members.values()
+        ]
         return DescribedShareGroup(group.state, group.epoch, group.target_epoch, members)
 
     def claimers(self, group_id: str, topic: str) -> list[str]:
         """The members that may claim locks in this topic from a new leader."""
         members = self.groups[group_id].members if group_id in self.groups else {}
         return [
-            key for key, each in members.items() if key.startswith(CLAIMER_PREFIX) and topic in each.topics
+            key
+            for key, member in members.items()
+            if key.startswith(CLAIMER_PREFIX) and topic in member.topics
         ]
 
     def stored(self, group_id: str) -> StoredTopics:

@@ -127,7 +127,7 @@ class Beat:
         return "" if member.topics == self._old.topics else f"{member.member_id} changed its subscription"
 
     def _subscriptions(self) -> dict[str, tuple[str, ...]]:
-        subscriptions = {member_id: each.topics for member_id, each in self._group.members.items()}
+        subscriptions = {member_id: member.topics for member_id, member in self._group.members.items()}
         return subscriptions | {self._member.member_id: self._member.topics}
 
     def _check_topics(self, reason: str) -> None:
@@ -135,7 +135,7 @@ class Beat:
         topics = self._topics
         names = set[str]().union(*set(self._subscriptions().values()))
         metadata_hash = topics.hash_of(names)
-        wanted = ((each, range(each.partitions)) for each in topics.existing(names))
+        wanted = ((topic, range(topic.partitions)) for topic in topics.existing(names))
         self._stored = mark_initializing(group.stored, wanted)
         if reason or metadata_hash != group.metadata_hash:
             self._epoch += 1
@@ -150,7 +150,7 @@ class Beat:
         group = self._group
         subscriptions = self._subscriptions()
         ready = {
-            name: [(topic_id, each) for each in partitions]
+            name: [(topic_id, partition) for partition in partitions]
             for topic_id, (name, partitions) in self._stored.initialized.items()
             if self._topics.has(name, topic_id)
         }

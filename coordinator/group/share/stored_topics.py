@@ -27,9 +27,9 @@ def mark_initializing(
 def forget_topics(stored: StoredTopics, topic_ids: Collection[bytes]) -> StoredTopics:
     """Forget these topics."""
     return StoredTopics(
-        {key: each for key, each in stored.initializing.items() if key not in topic_ids},
-        {key: each for key, each in stored.initialized.items() if key not in topic_ids},
-        {key: each for key, each in stored.deleting.items() if key not in topic_ids},
+        {key: topic for key, topic in stored.initializing.items() if key not in topic_ids},
+        {key: topic for key, topic in stored.initialized.items() if key not in topic_ids},
+        {key: topic for key, topic in stored.deleting.items() if key not in topic_ids},
     )
 
 
@@ -44,16 +44,16 @@ def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
     A partition that was added to a known topic starts at 0. Its first records would otherwise be skipped by
     `latest` (KAFKA-20742). The same holds for a priority topic that was added to a known topic.
     """
-    known = {each.name for topic_id, each in stored.initialized.items() if topics.has(each.name, topic_id)}
+    known = {topic.name for topic_id, topic in stored.initialized.items() if topics.has(topic.name, topic_id)}
     initialize = {
         topic_id: dict.fromkeys(
-            each.partitions, 0 if known & {each.name, split_priority(each.name)[0]} else UNSET
+            topic.partitions, 0 if known & {topic.name, split_priority(topic.name)[0]} else UNSET
         )
-        for topic_id, each in stored.initializing.items()
-        if topics.has(each.name, topic_id)
+        for topic_id, topic in stored.initializing.items()
+        if topics.has(topic.name, topic_id)
     }
     deleted = topics.existing(stored.deleting.values())
-    delete = {each.topic_id: each.partitions for each in deleted if each.topic_id in stored.deleting}
+    delete = {topic.topic_id: topic.partitions for topic in deleted if topic.topic_id in stored.deleting}
     return StateChanges(initialize, delete)
 
 
@@ -63,7 +63,7 @@ def mark_done(stored: StoredTopics, done: StateChanges) -> StoredTopics:
     initialized = dict(stored.initialized)
     for topic_id, offsets in done.initialize.items():
         name, waiting = initializing.pop(topic_id, ("", ()))
-        if left := tuple(each for each in waiting if each not in offsets):
+        if left := tuple(partition for partition in waiting if partition not in offsets):
             initializing[topic_id] = TopicPartitions(name, left)
         if ready := offsets.keys() & waiting:
             ready.update(_partitions(initialized, topic_id))

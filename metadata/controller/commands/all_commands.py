@@ -468,8 +468,8 @@ def _specs() -> dict[str, CommandSpec]:
         (CreateDelegationToken, DelegationTokenReply),
         (RenewDelegationToken, DelegationTokenReply),
         (ExpireDelegationToken, DelegationTokenReply),
-        *((each, BucketReply) for each in get_args(BucketCommand | RestoreCommand)),
-        *((each, MirrorReply) for each in get_args(MirrorCommand)),
+        *((command, BucketReply) for command in get_args(BucketCommand | RestoreCommand)),
+        *((command, MirrorReply) for command in get_args(MirrorCommand)),
     ]
     return {command.__name__: CommandSpec(command.__name__, command, reply) for command, reply in pairs}
 

@@ -40,7 +40,7 @@ class BalanceTimer:
 
     def note_return(self, broker_ids: Iterable[int], now: float) -> None:
         """Note that these brokers have just come back to their replicas."""
-        recent = {each: at for each, at in self._returned_at.items() if now - at < RECOVERY_TIME}
+        recent = {broker_id: at for broker_id, at in self._returned_at.items() if now - at < RECOVERY_TIME}
         self._returned_at = recent | dict.fromkeys(broker_ids, now)
 
     def note_end_of_outage(self, now: float) -> None:
@@ -74,7 +74,9 @@ class BalanceTimer:
             self._is_regular = True
         if self._is_regular:
             return lambda _: True
-        return {each for each, at in self._returned_at.items() if now - at < RECOVERY_TIME}.__contains__
+        return {
+            broker_id for broker_id, at in self._returned_at.items() if now - at < RECOVERY_TIME
+        }.__contains__
 
     def end_round(self, now: float, *, is_cut_short: bool, had_candidates: bool) -> None:
         """`had_candidates` is whether the round has passed over a preferred leader that is in sync."""

@@ -38,7 +38,7 @@ class LinkReports:
     def __init__(self, image: MetadataImage) -> None:
         self.confirmed: dict[int, frozenset[int]] = {}
         """The reports that count, by the reporter's epoch; see `View`."""
-        self._epochs = {broker_id: each.epoch for broker_id, each in image.brokers.items()}
+        self._epochs = {broker_id: broker.epoch for broker_id, broker in image.brokers.items()}
         self._ids = {epoch: broker_id for broker_id, epoch in self._epochs.items()}
         self._heartbeats = 0
         self._heard = OrderedDict.fromkeys(self._epochs, 0)
@@ -64,7 +64,7 @@ class LinkReports:
             self._waiting[sender] = report, self._heartbeats
             self._waiting.move_to_end(sender)
         due = {sender, *self._confirm_waiting(view)}
-        return sorted(each for each in due if self._epochs[each] in self.confirmed)
+        return sorted(broker_id for broker_id in due if self._epochs[broker_id] in self.confirmed)
 
     def _note_heard(self, broker_id: int, epoch: int) -> None:
         self._heartbeats += 1
@@ -83,7 +83,9 @@ class LinkReports:
     def _unfenced(self, view: View, epochs: Iterable[int]) -> frozenset[int]:
         """Those of the epochs that belong to unfenced brokers."""
         brokers = ((epoch, view.image.brokers.get(self._ids.get(epoch, -1))) for epoch in epochs)
-        return frozenset(epoch for epoch, each in brokers if each and each.epoch == epoch and not each.fenced)
+        return frozenset(
+            epoch for epoch, broker in brokers if broker and broker.epoch == epoch and not broker.fenced
+        )
 
     def _confirm_waiting(self, view: View) -> list[int]:
         """Confirm the reports after which all active brokers were heard. Returns their reporters."""
@@ -112,12 +114,14 @@ class LinkReports:
     def unreachable_from(self, view: View, broker: BrokerImage) -> tuple[int, ...]:
         """The ids of the active brokers that cannot reach this broker."""
         reporters = sorted(self._reporters.get(broker.epoch, ()))
-        return tuple(each for each in reporters if view.is_disconnected(each, broker.broker_id))
+        return tuple(reporter for reporter in reporters if view.is_disconnected(reporter, broker.broker_id))
 
     def unreached_by(self, view: View, reporter: int) -> set[int]:
         """The ids of the active brokers that the broker `reporter` cannot reach."""
         targets = (self._ids.get(epoch, -1) for epoch in self.confirmed.get(self._epochs[reporter], ()))
-        return {each for each in targets if view.is_active(each) and view.is_disconnected(reporter, each)}
+        return {
+            target for target in targets if view.is_active(target) and view.is_disconnected(reporter, target)
+        }
 
 
 def route_around(
@@ -130,8 +134,8 @@ def route_around(
     def pick(partitions: Sequence[PartitionImage]) -> list[int]:
         return [
             number
-            for number, each in enumerate(partitions)
-            if each.leader in leaders and (reporter in each.isr or reporter in each.elr)
+            for number, partition in enumerate(partitions)
+            if partition.leader in leaders and (reporter in partition.isr or reporter in partition.elr)
         ]
 
     def begin(now: View) -> BulkChanges:
@@ -142,24 +146,26 @@ def route_around(
 
 
 def _change(view: View, partition: PartitionImage, rules: TopicRules) -> Change:
-    live = [each for each in partition.replicas if view.is_active(each)]
+    live = [replica for replica in partition.replicas if view.is_active(replica)]
     enough = min(rules.min_isr, len(partition.replicas))
 
     def support(leader: int) -> int:
-        return sum(not view.is_disconnected(each, leader) for each in live)
+        return sum(not view.is_disconnected(replica, leader) for replica in live)
 
     leader = partition.leader
     if support(leader) < max(enough, len(live) // 2 + 1):
-        electable = (each for members in (partition.isr, partition.elr) for each in live if each in members)
+        electable = (
+            replica for members in (partition.isr, partition.elr) for replica in live if replica in members
+        )
         leader = max((leader, *electable), key=support)
     if leader not in partition.isr:
         return Change((), leader=leader)
-    isr = tuple(each for each in partition.isr if not view.is_disconnected(each, leader))
+    isr = tuple(replica for replica in partition.isr if not view.is_disconnected(replica, leader))
     return Change(isr if len(isr) >= enough else partition.isr, leader=leader)
 
 
 def is_reached_by_replicas(view: View, partition: PartitionImage, broker_id: int) -> bool:
     """Whether all live replicas of the partition could follow this broker."""
     return not view.unreachable or not any(
-        view.is_disconnected(each, broker_id) for each in partition.replicas
+        view.is_disconnected(replica, broker_id) for replica in partition.replicas
     )

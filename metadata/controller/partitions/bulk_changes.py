@@ -118,7 +118,10 @@ def on_brokers(view: View, broker_ids: Iterable[int]) -> Iterator[TopicPartition
     for broker_id in sorted(broker_ids):
         for topic, numbers in view.image.topics.under(broker_id):
             if earlier:
-                yield topic, [each for each in numbers if earlier.isdisjoint(topic.partitions[each].replicas)]
+                yield (
+                    topic,
+                    [number for number in numbers if earlier.isdisjoint(topic.partitions[number].replicas)],
+                )
             else:
                 yield topic, numbers
         earlier.add(broker_id)

@@ -107,7 +107,9 @@ def change_partition(
     enough = min(rules.min_isr, len(assignment.replicas))
     before = _with_eligible(partition, change, assignment, enough)
     if not rules.keeps_elr and partition.isr:
-        before = before._replace(elr=tuple(each for each in before.elr if each in partition.isr and not isr))
+        before = before._replace(
+            elr=tuple(broker_id for broker_id in before.elr if broker_id in partition.isr and not isr)
+        )
     before = before._replace(former=former_isr(partition, isr, assignment.replicas, brokers))
     if partition.offline or change.offline:
         offline = tuple(sorted(change.offline.union(partition.offline).intersection(assignment.replicas)))
@@ -132,7 +134,9 @@ def change_partition(
     if change.election is Election.FORCED and state.leader != NO_LEADER:
         state = _without_missing(state, brokers)
     if state.former:
-        state = state._replace(former=tuple(each for each in state.former if each.broker_id not in state.isr))
+        state = state._replace(
+            former=tuple(member for member in state.former if member.broker_id not in state.isr)
+        )
     return _record(topic_id, number, partition, state, brokers.epoch_floor)
 
 
@@ -153,16 +157,20 @@ def _without_replaced(state: _State, brokers: Brokers, min_isr: int) -> _State:
     gone = set(state.assignment.replicas).difference(assignment.replicas)
     return state._replace(
         assignment=assignment,
-        elr=tuple(each for each in state.elr if each not in gone),
-        former=tuple(each for each in state.former if each.broker_id not in gone),
-        offline=tuple(each for each in state.offline if each not in gone),
+        elr=tuple(broker_id for broker_id in state.elr if broker_id not in gone),
+        former=tuple(member for member in state.former if member.broker_id not in gone),
+        offline=tuple(broker_id for broker_id in state.offline if broker_id not in gone),
     )
 
 
 def _unclean_elr(partition: PartitionImage, state: _State, lost: frozenset[int]) -> tuple[int, ...]:
     """The replicas that had all committed records until their unclean stop."""
     unclean = lost.intersection((*partition.isr, *partition.elr)).union(partition.unclean_elr)
-    return tuple(each for each in state.assignment.replicas if each in unclean and each not in state.isr)
+    return tuple(
+        broker_id
+        for broker_id in state.assignment.replicas
+        if broker_id in unclean and broker_id not in state.isr
+    )
 
 
 def _without_missing(state: _State, brokers: Brokers) -> _State:
@@ -222,7 +230,9 @@ def _elected_with_loss(
 def _has_rival(leader: int, replicas: tuple[int, ...], election: Election, brokers: Brokers) -> bool:
     """Whether the log of another replica must be compared first. An operator's election does not wait."""
     counts = brokers.may_lead if election is Election.UNCLEAN else brokers.registered.__contains__
-    return election is not Election.FORCED and any(each != leader and counts(each) for each in replicas)
+    return election is not Election.FORCED and any(
+        broker_id != leader and counts(broker_id) for broker_id in replicas
+    )
 
 
 def _record(

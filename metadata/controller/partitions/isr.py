@@ -57,7 +57,7 @@ def _decide_proposal(
     if error is not ErrorCode.NONE:
         return error, None
     rules = view.rules(topic)
-    joining = (each.broker_id for each in item.new_isr if each.broker_id not in partition.isr)
+    joining = (member.broker_id for member in item.new_isr if member.broker_id not in partition.isr)
     if view.stalled and any(map(view.is_stalled, joining)) and can_spare_stalled(view, partition, rules):
         return ErrorCode.INELIGIBLE_REPLICA, None
     change = Change(
@@ -89,7 +89,9 @@ def _refusal(view: View, broker_id: int, partition: PartitionImage, item: AlterP
         len(members) > 1 or not partition.recovering
     ):
         return ErrorCode.INVALID_REQUEST
-    if not members.isdisjoint(partition.offline) or not all(_eligible(view, each) for each in item.new_isr):
+    if not members.isdisjoint(partition.offline) or not all(
+        _eligible(view, member) for member in item.new_isr
+    ):
         return ErrorCode.INELIGIBLE_REPLICA
     return ErrorCode.NONE
 

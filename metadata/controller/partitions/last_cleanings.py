@@ -12,7 +12,7 @@ from metadata.records import LastCleaningRecord
 def new_cleanings(image: MetadataImage, cleanings: Iterable[LastCleaningRecord]) -> list[LastCleaningRecord]:
     """The cleanings that go beyond the recorded ones, as many as fit one step. Raises KafkaError."""
     require(image, Level.RESTORABLE_TABLES, "A recorded cleaning")
-    return list(islice((each for each in cleanings if _is_new(image, each)), ITEMS_PER_STEP))
+    return list(islice((cleaning for cleaning in cleanings if _is_new(image, cleaning)), ITEMS_PER_STEP))
 
 
 def _is_new(image: MetadataImage, cleaning: LastCleaningRecord) -> bool:

@@ -37,10 +37,16 @@ def note_log_dirs(view: View, command: BrokerHeartbeat) -> Generator[Sequence[Me
         is_complete &= _take_offline(view, changes, broker_id, replica)
     records = changes.records()
     broker = view.image.brokers[broker_id]
-    failed = tuple(each for each in broker.log_dirs if each in report.offline) if is_complete else ()
-    cordoned = tuple(each for each in broker.log_dirs if each in report.cordoned and each not in failed)
+    failed = (
+        tuple(directory for directory in broker.log_dirs if directory in report.offline)
+        if is_complete
+        else ()
+    )
+    cordoned = tuple(
+        directory for directory in broker.log_dirs if directory in report.cordoned and directory not in failed
+    )
     if failed or cordoned != broker.cordoned_log_dirs:
-        working = tuple(each for each in broker.log_dirs if each not in failed)
+        working = tuple(directory for directory in broker.log_dirs if directory not in failed)
         offline = (*broker.offline_log_dirs, *failed)
         records.append(BrokerLogDirsRecord(broker_id, broker.epoch, working, offline, cordoned))
     return (yield records) if records else view

@@ -86,13 +86,15 @@ def _held_by(view: View, brokers: frozenset[int], *, lost: bool) -> Pick:
     apart = brokers.isdisjoint
     floor = view.image.leader_epoch_floor
     if not lost and not floor:
-        return lambda partitions: [number for number, each in enumerate(partitions) if not apart(each.isr)]
+        return lambda partitions: [
+            number for number, partition in enumerate(partitions) if not apart(partition.isr)
+        ]
     return lambda partitions: [
         number
-        for number, each in enumerate(partitions)
-        if not apart(each.isr)
-        or (lost and not apart(each.elr))
-        or (each.leader_epoch < floor and not apart(each.replicas))
+        for number, partition in enumerate(partitions)
+        if not apart(partition.isr)
+        or (lost and not apart(partition.elr))
+        or (partition.leader_epoch < floor and not apart(partition.replicas))
     ]
 
 
@@ -147,7 +149,7 @@ def _to_elect(view: View, broker_id: int) -> Label:
 
 
 def _leaderless(partitions: Sequence[PartitionImage]) -> list[int]:
-    return [number for number, each in enumerate(partitions) if each.leader == NO_LEADER]
+    return [number for number, partition in enumerate(partitions) if partition.leader == NO_LEADER]
 
 
 def elections(view: View, may_lead: Callable[[int], bool] | None = None) -> BulkChanges:

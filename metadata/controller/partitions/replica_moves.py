@@ -48,7 +48,7 @@ def towards(partition: PartitionImage, target: tuple[int, ...], brokers: Registe
     present = assignment_of(partition)
     doubled = machines_of(brokers, partition.removing)
     incomplete = _without(present.adding, partition.isr + partition.elr)
-    unfinished = (each for each in incomplete if machine_of(brokers, each) in doubled)
+    unfinished = (broker_id for broker_id in incomplete if machine_of(brokers, broker_id) in doubled)
     removing = tuple(sorted(set(present.replicas).difference(target, unfinished)))
     adding = tuple(sorted(set(target).difference(present.original)))
     return ReplicaSets((*target, *removing), adding, removing)
@@ -60,9 +60,11 @@ def replaced_on_machines(
     """The assignment and ISR without each removing replica whose successor on its machine is in sync."""
     if not assignment.removing:
         return assignment, isr
-    in_sync = {machine_of(brokers, each): each for each in isr if each not in assignment.removing}
-    gone = tuple(each for each in assignment.removing if machine_of(brokers, each) in in_sync)
-    successors = tuple(in_sync[machine_of(brokers, each)] for each in gone)
+    in_sync = {
+        machine_of(brokers, broker_id): broker_id for broker_id in isr if broker_id not in assignment.removing
+    }
+    gone = tuple(broker_id for broker_id in assignment.removing if machine_of(brokers, broker_id) in in_sync)
+    successors = tuple(in_sync[machine_of(brokers, broker_id)] for broker_id in gone)
     replicas, adding, removing = assignment
     left = ReplicaSets(_without(replicas, gone), _without(adding, successors), _without(removing, gone))
     return left, _without(isr, gone)

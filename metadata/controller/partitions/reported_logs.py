@@ -57,7 +57,7 @@ def offline_directories(previous: BrokerImage | None, command: RegisterBroker) -
     """The ids of a registering broker's offline directories. Any missing id may be on a failed disk."""
     if previous is None or not command.has_offline_log_dirs:
         return ()
-    return tuple(each for each in previous.all_log_dirs if each not in command.log_dirs)
+    return tuple(directory for directory in previous.all_log_dirs if directory not in command.log_dirs)
 
 
 def note_missing_logs(
@@ -99,8 +99,10 @@ def note_missing_logs(
             return partition
         # A process that had only some of the directories may have created an empty log in one of them.
         if previous is not None and (has_directories(tied, before) or set(tied).isdisjoint(before)):
-            missing = tuple(each for each in tied if each not in working and each not in disposed)
-            tied = tuple(each for each in showing if each in tied) or missing
+            missing = tuple(
+                directory for directory in tied if directory not in working and directory not in disposed
+            )
+            tied = tuple(directory for directory in showing if directory in tied) or missing
         if not tied:
             return _without_copy(partition, broker_id)
         member = FormerMember(broker_id, tied)
@@ -116,7 +118,7 @@ def note_missing_logs(
         view = yield records
     view, selected = yield from find_in_steps(
         view,
-        lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr or each.offline],
+        lambda partitions: [at for at, state in enumerate(partitions) if state.former_isr or state.offline],
         view.image.topics.under(broker_id),
     )
     view = yield from _revise_all(view, broker_id, selected, revise)
@@ -137,7 +139,7 @@ def note_shortened_logs(
     """
     by_id = view.image.topics.by_id
     brokers = brokers_of(view)
-    is_empty = {(each.topic_id, each.partition): each.is_empty for each in command.shortened_logs}
+    is_empty = {(log.topic_id, log.partition): log.is_empty for log in command.shortened_logs}
 
     def revise(topic: TopicImage, number: int, member: FormerMember | None) -> PartitionImage:
         change = _without_copy if is_empty.get((topic.topic_id, number)) else _behind_complete_copies
@@ -149,7 +151,10 @@ def note_shortened_logs(
 
 
 def _with_member(partition: PartitionImage, member: FormerMember) -> PartitionImage:
-    former = (member if each.broker_id == member.broker_id else each for each in partition.former_isr)
+    former = (
+        member if former_member.broker_id == member.broker_id else former_member
+        for former_member in partition.former_isr
+    )
     return replace(partition, former_isr=tuple(former))
 
 
@@ -162,8 +167,8 @@ def _with_offline(partition: PartitionImage, broker_id: int, *, is_offline: bool
 def _not_eligible(partition: PartitionImage, broker_id: int) -> PartitionImage:
     return replace(
         partition,
-        elr=tuple(each for each in partition.elr if each != broker_id),
-        unclean_elr=tuple(each for each in partition.unclean_elr if each != broker_id),
+        elr=tuple(other for other in partition.elr if other != broker_id),
+        unclean_elr=tuple(other for other in partition.unclean_elr if other != broker_id),
     )
 
 
@@ -174,7 +179,7 @@ def _without_copy(partition: PartitionImage, broker_id: int) -> PartitionImage:
 def _behind_complete_copies(partition: PartitionImage, broker_id: int) -> PartitionImage:
     partition = _not_eligible(partition, broker_id)
     complete = {*partition.elr, *partition.unclean_elr}
-    former = sorted(partition.former_isr, key=lambda each: each.broker_id not in complete)
+    former = sorted(partition.former_isr, key=lambda member: member.broker_id not in complete)
     return replace(partition, former_isr=tuple(former))
 
 
@@ -190,7 +195,9 @@ def _revise_all(
         old = None if topic is None else topic.partition(number)
         if topic is None or old is None:
             continue
-        member = next((each for each in old.former_isr if each.broker_id == broker_id), None)
+        member = next(
+            (former_member for former_member in old.former_isr if former_member.broker_id == broker_id), None
+        )
         new = revise(topic, number, member)
         if new != old:
             records.append(

@@ -16,7 +16,7 @@ from metadata.records import MetadataRecord
 
 def can_spare_stalled(view: View, partition: PartitionImage, rules: TopicRules) -> bool:
     """Whether `min.insync.replicas` of the partition's in-sync replicas have working disks."""
-    working = sum(view.is_active(each) and not view.is_stalled(each) for each in partition.isr)
+    working = sum(view.is_active(replica) and not view.is_stalled(replica) for replica in partition.isr)
     return working >= min(rules.min_isr, len(partition.replicas))
 
 
@@ -25,7 +25,9 @@ def leave_spared(view: View, broker_id: int) -> Generator[Sequence[MetadataRecor
 
     def pick(partitions: Sequence[PartitionImage]) -> list[int]:
         return [
-            number for number, each in enumerate(partitions) if broker_id in each.isr and len(each.isr) > 1
+            number
+            for number, partition in enumerate(partitions)
+            if broker_id in partition.isr and len(partition.isr) > 1
         ]
 
     def begin(now: View) -> BulkChanges:
@@ -38,4 +40,4 @@ def leave_spared(view: View, broker_id: int) -> Generator[Sequence[MetadataRecor
 def _change(view: View, partition: PartitionImage, rules: TopicRules) -> Change:
     if not can_spare_stalled(view, partition, rules):
         return Change(partition.isr)
-    return Change(tuple(each for each in partition.isr if not view.is_stalled(each)))
+    return Change(tuple(replica for replica in partition.isr if not view.is_stalled(replica)))

@@ -48,7 +48,7 @@ def settle_level(image: MetadataImage, controllers: ControllerSupport) -> list[F
 def _uses_security(image: MetadataImage) -> bool:
     """Whether the log has ACLs or tokens, or a broker of 0.3.0 has a secured listener."""
     return bool(image.acls or image.delegation_tokens) or any(
-        each.secured_listeners and not each.features for each in image.brokers.values()
+        broker.secured_listeners and not broker.features for broker in image.brokers.values()
     )
 
 
@@ -88,5 +88,5 @@ def check_broker_level(image: MetadataImage, command: RegisterBroker) -> None:
 
 
 def _stated(broker: BrokerImage | RegisterBroker) -> SupportedFeature:
-    stated = (each for each in broker.features if each.name == CLUSTER_VERSION)
+    stated = (feature for feature in broker.features if feature.name == CLUSTER_VERSION)
     return next(stated, SupportedFeature(CLUSTER_VERSION, 0, 0))

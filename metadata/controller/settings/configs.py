@@ -389,7 +389,7 @@ def altered_list(key: ConfigKey, layers: ConfigLayers, op: AlterConfigOp, text: 
         )
     present = value_of(key, layers)
     items = dict.fromkeys(present if isinstance(present, tuple) else ())
-    for item in (each.strip() for each in text.split(",")):
+    for item in (item.strip() for item in text.split(",")):
         if op is AlterConfigOp.APPEND:
             items[item] = None
         else:

@@ -35,7 +35,7 @@ def update_features(
     counts = Counter(update.name for update in command.updates)
     records = []
     # The other features depend on cluster.version, so that update comes first.
-    for update in sorted(command.updates, key=lambda each: each.name != CLUSTER_VERSION):
+    for update in sorted(command.updates, key=lambda update: update.name != CLUSTER_VERSION):
         if counts[update.name] > 1:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"Feature {update.name} is named more than once.")
         problem = _problem(image, update) or _blocked(image, update, controllers)
@@ -84,7 +84,7 @@ def _blocked(image: MetadataImage, update: FeatureUpdate, controllers: Controlle
         return "Can't downgrade the version of this feature."
     if update.name == CLUSTER_VERSION:
         if update.level not in set(Level):
-            return f"The levels are {', '.join(str(each.value) for each in Level)}."
+            return f"The levels are {', '.join(str(level.value) for level in Level)}."
         if older := list(older_nodes(image, controllers, update.level)):
             return f"Upgrade these nodes first: {_listed(older)}."
     elif not allows(image, needed := Level.QUEUES if update.name == SHARE_VERSION else Level.SELF_MANAGEMENT):

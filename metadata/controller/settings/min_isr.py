@@ -41,7 +41,9 @@ def _outdated(view: View, configs: Sequence[ConfigRecord]) -> Iterator[TopicPart
                 if numbers := topics.numbers_of(label, name):
                     yield topics.by_name[name], numbers
             elif name == CLUSTER_DEFAULT:
-                yield from (each for each in topics.under(label) if MIN_ISR not in overrides(each[0].name))
+                yield from (
+                    placed for placed in topics.under(label) if MIN_ISR not in overrides(placed[0].name)
+                )
 
 
 def _lowest_after(view: View, record: ConfigRecord) -> int:
@@ -65,7 +67,9 @@ def clear_elrs_ahead(
 
 def _led_with_elr(partitions: Sequence[PartitionImage]) -> list[int]:
     return [
-        number for number, each in enumerate(partitions) if (each.elr or each.unclean_elr) and each.has_leader
+        number
+        for number, partition in enumerate(partitions)
+        if (partition.elr or partition.unclean_elr) and partition.has_leader
     ]
 
 
@@ -75,7 +79,7 @@ def with_cleared_elrs(view: View, configs: Sequence[ConfigRecord]) -> list[Metad
         return [*configs]
     after = _after(view, configs)
     changes = elections(after)
-    outdated = ((topic.name, each) for topic, numbers in _outdated(after, configs) for each in numbers)
+    outdated = ((topic.name, number) for topic, numbers in _outdated(after, configs) for number in numbers)
     for name, number in dict.fromkeys(outdated):
         changes.change(after.image.topics.by_name[name], number)
     return [*configs, *changes.records()]

@@ -56,18 +56,23 @@ def _with_tokens(
 ) -> list[MetadataRecord]:
     """Add the removal of each token that a user owns or has requested, who loses the last credential."""
     deleted = {
-        f"User:{each.name}"
-        for each in records
-        if isinstance(each, RemoveUserScramCredentialRecord) and len(credentials_of(image, each.name)) == 1
+        f"User:{record.name}"
+        for record in records
+        if isinstance(record, RemoveUserScramCredentialRecord)
+        and len(credentials_of(image, record.name)) == 1
     }
     tokens = image.delegation_tokens.values() if deleted else ()
-    ended = (each.token_id for each in tokens if each.owner in deleted or each.requester in deleted)
+    ended = (token.token_id for token in tokens if token.owner in deleted or token.requester in deleted)
     return [*records, *map(RemoveDelegationTokenRecord, ended)]
 
 
 def credentials_of(image: MetadataImage, user: str) -> list[UserScramCredentialRecord]:
     """The user's credential for each mechanism that has one."""
-    return [found for each in ScramMechanism if (found := image.scram_credentials.get(ScramKey(user, each)))]
+    return [
+        found
+        for mechanism in ScramMechanism
+        if (found := image.scram_credentials.get(ScramKey(user, mechanism)))
+    ]
 
 
 def _check_once(count: int) -> None:

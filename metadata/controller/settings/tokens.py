@@ -86,7 +86,9 @@ class DelegationTokens:
         if existing := image.delegation_tokens.get(command.token_id):  # the broker has sent it again
             return _decision(image, [], existing)
         _check_not_deleted(image, command)
-        alive = [each.requester for each in image.delegation_tokens.values() if each.expiry_ms >= now_ms]
+        alive = [
+            issued.requester for issued in image.delegation_tokens.values() if issued.expiry_ms >= now_ms
+        ]
         if len(alive) >= MAX_TOKENS or alive.count(command.requester) >= MAX_TOKENS_OF_REQUESTER:
             raise KafkaError(ErrorCode.POLICY_VIOLATION, "There are too many delegation tokens.")
         max_ms = min(LONG_MAX, now_ms + _at_most(self._lifetime_ms, command.max_lifetime_ms))
@@ -112,8 +114,8 @@ def _decision(
 
 
 def _removals(image: MetadataImage, now_ms: int) -> list[RemoveDelegationTokenRecord]:
-    expired = (each.token_id for each in image.delegation_tokens.values() if each.expiry_ms < now_ms)
-    return [RemoveDelegationTokenRecord(each) for each in islice(expired, REMOVALS_PER_STEP)]
+    expired = (token.token_id for token in image.delegation_tokens.values() if token.expiry_ms < now_ms)
+    return [RemoveDelegationTokenRecord(token_id) for token_id in islice(expired, REMOVALS_PER_STEP)]
 
 
 def _at_most(limit_ms: int, asked_ms: int) -> int:
@@ -131,7 +133,7 @@ def _check_not_deleted(image: MetadataImage, command: CreateDelegationToken) -> 
     """A deleted user may still be connected to a broker that lags. That user's token would outlive it."""
     stored = credentials_of(image, command.requester.removeprefix("User:"))
     known = command.requester_credentials
-    if known and all(each.replaces(offset) for each in stored for offset in known):
+    if known and all(credential.replaces(offset) for credential in stored for offset in known):
         raise KafkaError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, "The user has been deleted.")
 
 

@@ -37,7 +37,7 @@ def origin_and_configs(
     if is_safe:
         return _unnamed_origin(view, topic.name, len(replicas[0])), overrides
     if not is_enabled(view.image) or any(
-        sum(map(view.is_active, each)) < GROWN_REPLICAS for each in {*replicas}
+        sum(map(view.is_active, broker_ids)) < GROWN_REPLICAS for broker_ids in {*replicas}
     ):
         return TopicOrigin.UNNAMED, overrides
     if MIN_ISR not in overrides and view.rules(topic.name).min_isr < GROWN_MIN_ISR:
@@ -70,7 +70,7 @@ def placed_by_user(image: MetadataImage, partitions: Iterable[tuple[UUID, int]])
         TopicPlacementRecord(topic_id, placed=tuple(numbers)) for topic_id, numbers in by_topic.items()
     ]
     state = image.autopilot
-    moves = tuple(each for each in state.moves if (each.topic_id, each.partition) not in chosen)
+    moves = tuple(move for move in state.moves if (move.topic_id, move.partition) not in chosen)
     return records if moves == state.moves else [*records, replace(state, moves=moves)]
 
 

@@ -39,10 +39,12 @@ class BrokerPool:
     """The brokers that take new replicas. A broker without a rack has a rack of its own."""
 
     def __init__(self, brokers: Sequence[BrokerImage]) -> None:
-        self.racks = {each.broker_id: each.broker_id if each.rack is None else each.rack for each in brokers}
-        self.machines = {each.broker_id: each.machine for each in brokers}
-        self.active = frozenset(each.broker_id for each in brokers if each.active)
-        self.active_racks = len({self.racks[each] for each in self.active})
+        self.racks = {
+            broker.broker_id: broker.broker_id if broker.rack is None else broker.rack for broker in brokers
+        }
+        self.machines = {broker.broker_id: broker.machine for broker in brokers}
+        self.active = frozenset(broker.broker_id for broker in brokers if broker.active)
+        self.active_racks = len({self.racks[broker_id] for broker_id in self.active})
         self._machine_count = count_machines(brokers)
 
     def check(self, factor: int) -> None:
@@ -190,8 +192,8 @@ class Placement:
         """
         racks = self._pool.racks
         machines = self._pool.machines
-        used = [racks[each] for each in chosen]
-        taken = [machines[each] for each in chosen]
+        used = [racks[broker_id] for broker_id in chosen]
+        taken = [machines[broker_id] for broker_id in chosen]
         has_unused_rack = len({*used}) < self._pool.active_racks or ranking is not self._held
         least_possible = 0 if has_unused_rack else min(map(used.count, used))
         best = None
@@ -216,13 +218,17 @@ class Placement:
         for chosen in partitions:
             if held.order[-1][0] - held.in_topic[light] < 2:
                 return
-            used = [racks[each] for each in chosen]
+            used = [racks[broker_id] for broker_id in chosen]
             for position, heavy in enumerate(chosen[1:], 1):
                 is_heavier = held.in_topic[heavy] - held.in_topic[light] >= 2
                 keeps_racks = racks[light] == racks[heavy] or (
                     used.count(racks[light]) < used.count(racks[heavy])
                 )
-                if is_heavier and keeps_racks and all(machines[each] != machines[light] for each in chosen):
+                if (
+                    is_heavier
+                    and keeps_racks
+                    and all(machines[broker_id] != machines[light] for broker_id in chosen)
+                ):
                     chosen[position] = light
                     held.add(heavy, -1, -1)
                     held.add(light)

@@ -36,7 +36,7 @@ class _Brokers:
         self._drains = view.image.autopilot.drains
         self._leaving = frozenset(view.leaving)
         self.pool = BrokerPool(view.brokers_for_new_replicas())
-        self._excluded = [each for key, each in self._registered.items() if key not in self.pool.machines]
+        self._excluded = [broker for key, broker in self._registered.items() if key not in self.pool.machines]
 
     def belongs_to(self, view: View) -> bool:
         """Whether the view has the same brokers."""
@@ -93,7 +93,7 @@ class Placer:
                 if placement is None:
                     placement = self._placement(view)
                     yield _BROKER_MICROSECONDS * len(view.image.brokers)
-                existing = (each.replicas for each in topic.existing)
+                existing = (partition.replicas for partition in topic.existing)
                 with suppress(KafkaError):
                     found[-1] = yield from placement.place(topic.partitions, topic.factor, existing)
             yield _TOPIC_MICROSECONDS
@@ -112,7 +112,7 @@ class Placer:
             return placed
         brokers.check(view, factor)
         anew = cycle(run_to_end(self._placement(view).place(min(orphans, _MAX_PLACED_AT_ONCE), factor)))
-        return [next(anew) if brokers.pool.active.isdisjoint(each) else each for each in placed]
+        return [next(anew) if brokers.pool.active.isdisjoint(replicas) else replicas for replicas in placed]
 
     def _brokers(self, view: View) -> _Brokers:
         if self._known is None or not self._known.belongs_to(view):

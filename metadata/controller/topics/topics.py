@@ -177,7 +177,7 @@ class Topics:
         """Create each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(len(topic.assignments) or max(1, _size(view, topic)[0]) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
-        view, placements = yield from self._placer.find(view, (_new(view, each) for each in command.topics))
+        view, placements = yield from self._placer.find(view, (_new(view, topic) for topic in command.topics))
         if len(command.topics) > ITEMS_PER_STEP:
             view = yield ()  # validation and placement used up a step
         taken = TakenNames(view.image.topics, view.config.name_rules)
@@ -220,7 +220,9 @@ class Topics:
         """Grow each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(topic.count - _partition_count(view.image, topic.name) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
-        view, placements = yield from self._placer.find(view, (_added(view, each) for each in command.topics))
+        view, placements = yield from self._placer.find(
+            view, (_added(view, topic) for topic in command.topics)
+        )
         added = Additions(view)
         charges = MutationCharges(self._buckets, None if command.validate_only else command.quota, now)
         results: list[CreatePartitionsResult] = []
@@ -258,7 +260,8 @@ class Topics:
         """As `Placer.find`, but raises KafkaError for a topic without a placement."""
         view, found = yield from self._placer.find(view, [Wanted(*size) for size in sizes])
         return view, [
-            self._placer.confirm(view, each, *size) for each, size in zip(found, sizes, strict=True)
+            self._placer.confirm(view, assignments, *size)
+            for assignments, size in zip(found, sizes, strict=True)
         ]
 
     def _create(
@@ -371,9 +374,9 @@ class _ShownConfigs:
     def _shown(names: Iterable[str], layers: ConfigLayers) -> tuple[TopicConfigResult, ...]:
         resolved = (resolve(TOPIC_KEYS[name], layers) for name in names)
         return tuple(
-            TopicConfigResult(each.name, each.text, False, each.source, each.key.sensitive)
-            for each in resolved
-            if each.is_listed
+            TopicConfigResult(config.name, config.text, False, config.source, config.key.sensitive)
+            for config in resolved
+            if config.is_listed
         )
 
 
