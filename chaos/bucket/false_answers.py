@@ -94,16 +94,19 @@ class _FalseStore:
         answer = self._answer(f"delete {min(names, default='')}")
         if answer is Answer.STALE:
             self._fail_and_do_later(partial(self._stores.remove, self.url, tuple(names)))
-        await self._store.delete(names[::2] if answer is Answer.PARTIAL else () if answer else names)
         if answer is Answer.PARTIAL:
+            await self._store.delete(names[::2])
             raise BucketError(f"{self.url} has not deleted all objects")
+        await self._store.delete(() if answer else names)
 
     async def get(self, name: str, position: int = 0, size: int | None = None) -> Buffer:
         answer = self._answer(f"get {name}")
         data = await self._store.get(name, position, size)
         if answer is Answer.STALE:
             raise MissingObjectError(f"{name} is missing in {self.url}")
-        return data[: len(data) // 2] if answer is Answer.PARTIAL else b"" if answer else data
+        if answer is Answer.PARTIAL:
+            return data[: len(data) // 2]
+        return b"" if answer else data
 
     async def list(self, folder: str) -> AsyncIterator[StoredObject]:
         answer = self._answer(f"list {folder}")

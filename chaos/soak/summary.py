@@ -70,7 +70,12 @@ def comparison_lines(comparisons: Sequence[Comparison]) -> Iterator[str]:
                 figures = (
                     f"{_shown(row.second, measure):>15}{_shown(row.last, measure):>15}{row.change:>+9.1%}"
                 )
-                note = "  GREW" if row.has_grown else "  within its noise" if row.change > TOLERANCE else ""
+                if row.has_grown:
+                    note = "  GREW"
+                elif row.change > TOLERANCE:
+                    note = "  within its noise"
+                else:
+                    note = ""
                 yield f"{measure:<14}{row.process:<24}{figures}{note}"
 
 

@@ -1,7 +1,7 @@
 """Describes the autopilot's work for operators: what it does, why, and what it would do next."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, Literal
 
 from msgspec.structs import replace
 
@@ -238,11 +238,18 @@ def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNo
         state = _state(situation, node_id, is_up=is_up, has_duties=load.replicas > 0 or node_id in voters)
         disks = Load(broker, situation.disks.get(node_id, ())) if broker else None
         used = round(disks.used_share(), 3) if disks and disks.capacity else None
+        vote: Literal["voter", "learner", "none"]
+        if node_id in voters:
+            vote = "voter"
+        elif node_id in learners:
+            vote = "learner"
+        else:
+            vote = "none"
         nodes.append(
             PilotedNode(
                 node_id,
                 state,
-                "voter" if node_id in voters else "learner" if node_id in learners else "none",
+                vote,
                 broker.rack if broker else None,
                 load.replicas,
                 load.leaders,

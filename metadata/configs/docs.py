@@ -248,7 +248,12 @@ def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
 
 def _row(key: ConfigKey, *where: str) -> tuple[str, ...]:
     default = format_value(key.default)
-    shown = "" if default is None else f"`{default}`" if default else "empty"
+    if default is None:
+        shown = ""
+    elif default:
+        shown = f"`{default}`"
+    else:
+        shown = "empty"
     if key.name == "log.validate.all.records":
         shown = "depends on the build"
     origin = "not in Kafka" if key.doc.startswith("Ours") else ""
