@@ -128,15 +128,18 @@ class BucketHistory:
         ledgers = [ledger for cluster in self._clusters for ledger in cluster.ledgers.values()]
         forks = Counter({"elections that lost records": sum(len(ledger.branches) - 1 for ledger in ledgers)})
         return ClusterResult(
-            world.plan.seed,
-            problem,
-            world.trace.checksum,
-            sum(len(ledger.last.entries) for ledger in ledgers),
-            world.simulator.callbacks_run,
-            world.simulator.now - world.simulator.began,
-            (*(f"{step}#0" for step in self._steps), *chain(*(injector.happened for injector in faults))),
-            self._setup.workloads,
-            tuple(
+            seed=world.plan.seed,
+            problem=problem,
+            trace=world.trace.checksum,
+            operations=sum(len(ledger.last.entries) for ledger in ledgers),
+            callbacks_run=world.simulator.callbacks_run,
+            length=world.simulator.now - world.simulator.began,
+            faults=(
+                *(f"{step}#0" for step in self._steps),
+                *chain(*(injector.happened for injector in faults)),
+            ),
+            clients=self._setup.workloads,
+            exercised=tuple(
                 sum(
                     (injector.exercised for injector in faults), world.exercised + world.stores.met + forks
                 ).items()

@@ -72,7 +72,18 @@ class Auditor(RepeatingClient):
         parts = [
             FetchPartition(*name, self._epoch(name), at, -1, -1, sizes[1]) for name, at in positions.items()
         ]
-        request = FetchRequest(-1, round(WAIT * 1000), 1, sizes[0], int(is_committed), 0, -1, parts, [], "")
+        request = FetchRequest(
+            replica_id=-1,
+            max_wait_ms=round(WAIT * 1000),
+            min_bytes=1,
+            max_bytes=sizes[0],
+            isolation_level=int(is_committed),
+            session_id=0,
+            session_epoch=-1,
+            partitions=parts,
+            forgotten=[],
+            rack_id="",
+        )
         began = self.now
         response = await cluster.call(broker_id, ApiKey.FETCH, request, TIMEOUT)
         found = {(result.topic, result.partition): result for result in response.results}

@@ -177,15 +177,15 @@ class ClusterHistory:
         self.recorder = Recorder(self.simulator)
         brokers = tuple(range(1, self._shape.brokers + 1))
         self._context = ClientContext(
-            self.simulator,
-            self._streams,
-            self.recorder,
-            plan.chance,
-            brokers,
-            TOPIC,
-            COPIES,
-            self._shape.partitions,
-            self._shape.replicas,
+            simulator=self.simulator,
+            streams=self._streams,
+            recorder=self.recorder,
+            chance=plan.chance,
+            bootstrap=brokers,
+            topic=TOPIC,
+            copies=COPIES,
+            partitions=self._shape.partitions,
+            replicas=self._shape.replicas,
             compacts_queue=self._shape.compacts and "compacted-queues" in self._shape.rare_clients,
             has_careful_workers="careful-workers" in self._shape.rare_clients,
             meets_corruption="damage-running" in self._rates.every,
@@ -430,15 +430,15 @@ class ClusterHistory:
     def result(self, problem: str | None) -> ClusterResult:
         """Build the history's result."""
         return ClusterResult(
-            self.plan.seed,
-            problem,
-            self.trace.checksum,
-            sum(isinstance(event, OPERATIONS) for event in self.recorder.events),
-            self.simulator.callbacks_run,
-            self.simulator.now - self.simulator.began,
-            tuple(self._faults.happened),
-            tuple(client.name for client in self._clients),
-            tuple(self._faults.exercised.items()),
+            seed=self.plan.seed,
+            problem=problem,
+            trace=self.trace.checksum,
+            operations=sum(isinstance(event, OPERATIONS) for event in self.recorder.events),
+            callbacks_run=self.simulator.callbacks_run,
+            length=self.simulator.now - self.simulator.began,
+            faults=tuple(self._faults.happened),
+            clients=tuple(client.name for client in self._clients),
+            exercised=tuple(self._faults.exercised.items()),
         )
 
     def _missing(self) -> list[str]:

@@ -88,7 +88,18 @@ def run_trial(
 ) -> None:
     """Run clients against a cluster of real processes, inject faults, read everything back, and judge."""
     console = Console(emoji=False, markup=False)
-    text = RunText(nodes, nemesis, for_, every, seed, workload, clients, secure, failovers, store)
+    text = RunText(
+        nodes=nodes,
+        nemesis=nemesis,
+        duration=for_,
+        every=every,
+        seed=seed,
+        workload=workload,
+        clients=clients,
+        secure=secure,
+        failovers=failovers,
+        store=store,
+    )
     try:
         if soak:
             _refuse_fault_options(context)

@@ -106,15 +106,15 @@ class MirrorHistory:
         """Build the history's result."""
         old, new = (side.faults for side in self._sides)
         return ClusterResult(
-            self._plan.seed,
-            problem,
-            self._trace.checksum,
-            sum(map(len, self._promises.values())),
-            self._simulator.callbacks_run,
-            self._simulator.now - self._simulator.began,
-            (*(f"{step}#0" for step in self._steps), *old.happened, *new.happened),
-            (),
-            tuple((old.exercised + new.exercised).items()),
+            seed=self._plan.seed,
+            problem=problem,
+            trace=self._trace.checksum,
+            operations=sum(map(len, self._promises.values())),
+            callbacks_run=self._simulator.callbacks_run,
+            length=self._simulator.now - self._simulator.began,
+            faults=(*(f"{step}#0" for step in self._steps), *old.happened, *new.happened),
+            clients=(),
+            exercised=tuple((old.exercised + new.exercised).items()),
         )
 
     # -- steps ------------------------------------------------------------------------------------

@@ -132,7 +132,14 @@ class Side(WatchedCluster):
             self.machines, streams, plan, shape, self.rates, trace, lambda: self.image
         )
         self.context = ClientContext(
-            simulator, streams, Recorder(simulator), plan.chance, self.brokers, TOPIC, TOPIC, shape.partitions
+            simulator=simulator,
+            streams=streams,
+            recorder=Recorder(simulator),
+            chance=plan.chance,
+            bootstrap=self.brokers,
+            topic=TOPIC,
+            copies=TOPIC,
+            partitions=shape.partitions,
         )
         self.client_numbers = count(number, 2)
 

@@ -422,15 +422,15 @@ class QuorumHistory:
         """Build the history's result."""
         counters = [node.driver.counters for node in self.nodes if node.driver is not None]
         return QuorumResult(
-            seed,
-            problem,
-            self.invariants.trace.checksum,
-            self.invariants.acknowledged,
-            sum(counter.elections for counter in counters),
-            sum(counter.snapshots_installed for counter in counters),
-            0 if self._changing is None else self._changing.changes,
-            0 if self._changing is None else self._changing.lost_disks,
-            tuple(sorted(self._hard_cases.counts.items())),
+            seed=seed,
+            problem=problem,
+            trace=self.invariants.trace.checksum,
+            acknowledged=self.invariants.acknowledged,
+            elections=sum(counter.elections for counter in counters),
+            snapshots_installed=sum(counter.snapshots_installed for counter in counters),
+            voter_changes=0 if self._changing is None else self._changing.changes,
+            lost_disks=0 if self._changing is None else self._changing.lost_disks,
+            exercised=tuple(sorted(self._hard_cases.counts.items())),
         )
 
 

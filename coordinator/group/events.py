@@ -73,13 +73,13 @@ class MemberEvent(msgspec.Struct, frozen=True):
     ) -> MemberEvent:
         """The event of a known member."""
         return cls(
-            group_id,
-            reason,
-            member.member_id,
-            member.instance_id,
-            member.client_id,
-            member.client_host,
-            client_reason,
+            group_id=group_id,
+            reason=reason,
+            member_id=member.member_id,
+            instance_id=member.instance_id,
+            client_id=member.client_id,
+            client_host=member.client_host,
+            client_reason=client_reason,
         )
 
     @property

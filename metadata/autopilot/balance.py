@@ -191,14 +191,14 @@ class BalancePlanner:
 
         return self._even_out(
             _Measure(
-                survey.weight,
-                weight,
-                _holds,
-                self._offered_replicas,
-                may_move,
-                swapped,
-                MoveReason.BALANCE,
-                survey.unit,
+                of_broker=survey.weight,
+                of_partition=weight,
+                held=_holds,
+                offered=self._offered_replicas,
+                may_move=may_move,
+                moved=swapped,
+                reason=MoveReason.BALANCE,
+                least=survey.unit,
             )
         )
 
@@ -213,13 +213,13 @@ class BalancePlanner:
 
         if self._view.config.leader_balance_interval is not None:
             measure = _Measure(
-                lambda load: load.led,
-                lambda _: 1,
-                _leads,
-                self._offered_leaderships,
-                may_move,
-                _led_by,
-                MoveReason.LEADERS,
+                of_broker=lambda load: load.led,
+                of_partition=lambda _: 1,
+                held=_leads,
+                offered=self._offered_leaderships,
+                may_move=may_move,
+                moved=_led_by,
+                reason=MoveReason.LEADERS,
             )
             yield from self._even_out(measure)
 

@@ -51,7 +51,14 @@ def running_move(survey: ReplicaCounts, entry: Entry) -> Move:
     reason = survey.own_moves[topic.topic_id, entry.number]
     epoch = entry.image.partition_epoch
     return Move(
-        topic.name, topic.topic_id, entry.number, epoch, sets.original, sets.target, reason, entry.size
+        topic=topic.name,
+        topic_id=topic.topic_id,
+        partition=entry.number,
+        partition_epoch=epoch,
+        before=sets.original,
+        target=sets.target,
+        reason=reason,
+        size=entry.size,
     )
 
 
@@ -210,15 +217,15 @@ def _shown(move: Move, situation: Situation, survey: ReplicaCounts, entry: Entry
     partition = survey.image.topics.partition(move.topic_id.bytes, move.partition)
     is_size_known = not added or (partition is not None and partition.leader in situation.sizes)
     return PilotedMove(
-        move.topic,
-        move.partition,
-        move.before,
-        move.target,
-        move.reason.value,
-        why(move),
-        to_copy,
-        copied,
-        is_size_known,
+        topic=move.topic,
+        partition=move.partition,
+        before=move.before,
+        after=move.target,
+        reason=move.reason.value,
+        why=why(move),
+        to_copy=to_copy,
+        copied=copied,
+        is_size_known=is_size_known,
     )
 
 
@@ -247,14 +254,14 @@ def _nodes(situation: Situation, survey: ReplicaCounts) -> Steps[tuple[PilotedNo
             vote = "none"
         nodes.append(
             PilotedNode(
-                node_id,
-                state,
-                vote,
-                broker.rack if broker else None,
-                load.replicas,
-                load.leaders,
-                totals.get(node_id, Totals()).stored_bytes,
-                used,
+                node_id=node_id,
+                state=state,
+                vote=vote,
+                rack=broker.rack if broker else None,
+                replicas=load.replicas,
+                leaders=load.leaders,
+                bytes=totals.get(node_id, Totals()).stored_bytes,
+                disk_used=used,
                 is_size_known=node_id in situation.sizes or not load.replicas,
             )
         )

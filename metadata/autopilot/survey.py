@@ -251,7 +251,16 @@ class ReplicaCounts:
         self._count(entry, 1)
         epoch = entry.image.partition_epoch
         self.moves.append(
-            Move(topic.name, topic.topic_id, entry.number, epoch, before, target, reason, entry.size)
+            Move(
+                topic=topic.name,
+                topic_id=topic.topic_id,
+                partition=entry.number,
+                partition_epoch=epoch,
+                before=before,
+                target=target,
+                reason=reason,
+                size=entry.size,
+            )
         )
 
     def hinder(self, kind: ObstacleKind, broker_id: int = -1, entry: Entry | None = None) -> None:

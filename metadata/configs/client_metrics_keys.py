@@ -40,7 +40,9 @@ class ClientSelectors(msgspec.Struct, frozen=True):
 
 
 def _key(name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator) -> ConfigKey:
-    return ConfigKey(name, kind, default, doc, limits, KeyScope.CLIENT_METRICS, UpdateMode.CLUSTER_WIDE)
+    return ConfigKey(
+        name, kind, default, doc, limits=limits, scope=KeyScope.CLIENT_METRICS, update=UpdateMode.CLUSTER_WIDE
+    )
 
 
 CLIENT_METRICS_KEYS: Final = {

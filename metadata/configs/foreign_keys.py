@@ -48,7 +48,7 @@ def foreign_keys() -> Mapping[str, ConfigKey]:
 
 def _key(row: KafkaKey, doc: str, limits: Validator) -> ConfigKey:
     update = UpdateMode.CLUSTER_WIDE if row.dynamic else UpdateMode.READ_ONLY
-    return ConfigKey(row.name, row.type, row.default, doc, limits, KeyScope.NODE, update)
+    return ConfigKey(row.name, row.type, row.default, doc, limits=limits, scope=KeyScope.NODE, update=update)
 
 
 def listener_key_name(listener: str, name: str) -> str:
@@ -86,4 +86,12 @@ def _listener_key(name: str) -> ConfigKey | None:
 def plugin_key(name: str) -> ConfigKey:
     """A stand-in for an unknown key. Kafka keeps such keys for plugins, and never shows their values."""
     limits = Unsupported(None, _NO_SECURITY) if re.fullmatch(_SECURITY, name) else Anything()
-    return ConfigKey(name, ConfigType.UNKNOWN, None, NO_EFFECT, limits, KeyScope.NODE, UpdateMode.READ_ONLY)
+    return ConfigKey(
+        name,
+        ConfigType.UNKNOWN,
+        None,
+        NO_EFFECT,
+        limits=limits,
+        scope=KeyScope.NODE,
+        update=UpdateMode.READ_ONLY,
+    )

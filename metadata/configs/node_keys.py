@@ -46,7 +46,7 @@ def broker_setting(
     since: Level | None = None,
 ) -> ConfigKey:
     """Declare a config key, for brokers unless `scope` says otherwise."""
-    return ConfigKey(name, kind, default, doc, limits, scope, update, since=since)
+    return ConfigKey(name, kind, default, doc, limits=limits, scope=scope, update=update, since=since)
 
 
 def node_setting(

@@ -228,7 +228,15 @@ def _of_group(
     name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator = _ANY, *node_keys: Synonym
 ) -> ConfigKey:
     return ConfigKey(
-        name, kind, default, doc, limits, KeyScope.GROUP, UpdateMode.PER_GROUP, node_keys, since=Level.QUEUES
+        name,
+        kind,
+        default,
+        doc,
+        limits=limits,
+        scope=KeyScope.GROUP,
+        update=UpdateMode.PER_GROUP,
+        synonyms=node_keys,
+        since=Level.QUEUES,
     )
 
 

@@ -447,13 +447,13 @@ def progress_of(
     """The state of a mirror's partition at its leader."""
     log = replica.log
     return PartitionProgress(
-        replica.topic,
-        replica.index,
-        log.start_offset,
-        replica.high_watermark,
-        source_end,
-        lag_ms,
-        log.first_undecided(),
+        topic=replica.topic,
+        partition=replica.index,
+        start=log.start_offset,
+        end=replica.high_watermark,
+        source_end=source_end,
+        lag_ms=lag_ms,
+        open_transaction=log.first_undecided(),
     )
 
 

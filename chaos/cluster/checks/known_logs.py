@@ -29,14 +29,14 @@ class KnownBatch(NamedTuple):
     def of(cls, header: BatchHeader) -> KnownBatch:
         """Build a `KnownBatch` from its header."""
         return cls(
-            header.base_offset,
-            header.next_offset,
-            header.partition_leader_epoch,
-            header.crc,
-            header.producer_id,
-            header.producer_epoch,
-            header.base_sequence,
-            header.record_count,
+            base=header.base_offset,
+            next_offset=header.next_offset,
+            epoch=header.partition_leader_epoch,
+            crc=header.crc,
+            producer_id=header.producer_id,
+            producer_epoch=header.producer_epoch,
+            sequence=header.base_sequence,
+            records=header.record_count,
         )
 
 

@@ -129,7 +129,16 @@ class Crowd:
                 session_id=0,
                 session_epoch=-1,
                 partitions=[
-                    FetchPartition(self._plan.topic, index, -1, 0, -1, -1, PARTITION_BYTES) for index in led
+                    FetchPartition(
+                        topic=self._plan.topic,
+                        partition=index,
+                        current_leader_epoch=-1,
+                        fetch_offset=0,
+                        last_fetched_epoch=-1,
+                        log_start_offset=-1,
+                        max_bytes=PARTITION_BYTES,
+                    )
+                    for index in led
                 ],
                 forgotten=[],
                 rack_id="",

@@ -151,7 +151,15 @@ class Victim:
     async def _consume(self, connection: Connection) -> None:
         _, topic, partition = self._place
         while True:
-            wanted = FetchPartition(topic, partition, -1, self._next_offset, -1, -1, FETCH_BYTES)
+            wanted = FetchPartition(
+                topic=topic,
+                partition=partition,
+                current_leader_epoch=-1,
+                fetch_offset=self._next_offset,
+                last_fetched_epoch=-1,
+                log_start_offset=-1,
+                max_bytes=FETCH_BYTES,
+            )
             request = FetchRequest(
                 replica_id=-1,
                 max_wait_ms=500,

@@ -162,7 +162,18 @@ class _Casting:
     ) -> None:
         journal = str(self._directory / f"{name}.journal")
         topics = ((topic, PARTITIONS),)
-        self._tasks.append(Task(name, library, role, self._bootstrap, journal, topics, target, group))
+        self._tasks.append(
+            Task(
+                name=name,
+                library=library,
+                role=role,
+                bootstrap=self._bootstrap,
+                journal=journal,
+                topics=topics,
+                target=target,
+                group=group,
+            )
+        )
 
 
 def read_back_task(plan: Cast, bootstrap: str, directory: Path) -> Task:

@@ -223,15 +223,15 @@ class SoakHistory:
         """Build the history's result. The operations are the short-lived things."""
         made = self._churner.churn.tally.succeeded
         return ClusterResult(
-            self.plan.seed,
-            problem,
-            self._trace.checksum,
-            made.total(),
-            self._simulator.callbacks_run,
-            self._simulator.now - self._simulator.began,
-            tuple(self._faults),
-            (),
-            tuple((made + self._exercised).items()),
+            seed=self.plan.seed,
+            problem=problem,
+            trace=self._trace.checksum,
+            operations=made.total(),
+            callbacks_run=self._simulator.callbacks_run,
+            length=self._simulator.now - self._simulator.began,
+            faults=tuple(self._faults),
+            clients=(),
+            exercised=tuple((made + self._exercised).items()),
         )
 
 

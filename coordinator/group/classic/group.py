@@ -145,14 +145,14 @@ class ClassicGroup(msgspec.Struct):
             protocols = (Protocol(value.protocol or "", member.subscription),)
             group.add(
                 ClassicGroupMember(
-                    member.member_id,
-                    member.instance_id,
-                    member.client_id,
-                    member.client_host,
-                    member.session_timeout_ms,
-                    member.rebalance_timeout_ms,
-                    protocols,
-                    member.assignment,
+                    member_id=member.member_id,
+                    instance_id=member.instance_id,
+                    client_id=member.client_id,
+                    client_host=member.client_host,
+                    session_timeout_ms=member.session_timeout_ms,
+                    rebalance_timeout_ms=member.rebalance_timeout_ms,
+                    protocols=protocols,
+                    assignment=member.assignment,
                 )
             )
         group.leader = value.leader if value.leader in group.members else None
@@ -168,14 +168,14 @@ class ClassicGroup(msgspec.Struct):
         """The group's record value."""
         members = tuple(
             MemberValue(
-                member.member_id,
-                member.instance_id,
-                member.client_id,
-                member.client_host,
-                member.rebalance_timeout_ms,
-                member.session_timeout_ms,
-                member.metadata(self.protocol),
-                member.assignment,
+                member_id=member.member_id,
+                instance_id=member.instance_id,
+                client_id=member.client_id,
+                client_host=member.client_host,
+                rebalance_timeout_ms=member.rebalance_timeout_ms,
+                session_timeout_ms=member.session_timeout_ms,
+                subscription=member.metadata(self.protocol),
+                assignment=member.assignment,
             )
             for member in self.members.values()
         )

@@ -239,13 +239,13 @@ class ClassicGroups:
         if not group.members:
             group.protocol_type = command.protocol_type
         member = ClassicGroupMember(
-            member_id,
-            command.instance_id,
-            command.client_id,
-            command.client_host,
-            command.session_timeout_ms,
-            command.rebalance_timeout_ms,
-            command.protocols,
+            member_id=member_id,
+            instance_id=command.instance_id,
+            client_id=command.client_id,
+            client_host=command.client_host,
+            session_timeout_ms=command.session_timeout_ms,
+            rebalance_timeout_ms=command.rebalance_timeout_ms,
+            protocols=command.protocols,
             is_new=True,
         )
         group.add(member)

@@ -220,14 +220,14 @@ class Rebalancing:
     ) -> JoinReply:
         """The JoinGroup reply for a member of the current generation."""
         return JoinReply(
-            ErrorCode.NONE,
-            member.member_id,
-            group.generation,
-            group.protocol_type,
-            group.protocol,
-            leader if leader is not None else group.leader or "",
-            skip,
-            listed,  # type: ignore[arg-type]
+            error=ErrorCode.NONE,
+            member_id=member.member_id,
+            generation=group.generation,
+            protocol_type=group.protocol_type,
+            protocol=group.protocol,
+            leader=leader if leader is not None else group.leader or "",
+            skip_assignment=skip,
+            members=listed,  # type: ignore[arg-type]
         )
 
     # -- assignments ------------------------------------------------------------------------------

@@ -226,16 +226,16 @@ def _subscription_of(command: JoinGroup) -> Subscription:
 
 def _joined(known: ConsumerMember, command: JoinGroup, subscription: Subscription) -> ConsumerMember:
     return ConsumerMember(
-        known.member_id,
-        known.instance_id if command.instance_id is None else command.instance_id,
-        subscription.rack_id or known.rack_id,
-        command.client_id,
-        command.client_host,
-        tuple(sorted(set(subscription.topics))),
-        None,
-        command.rebalance_timeout_ms,
-        known.assignor,
-        ClassicMember(command.session_timeout_ms, command.protocols),
+        member_id=known.member_id,
+        instance_id=known.instance_id if command.instance_id is None else command.instance_id,
+        rack_id=subscription.rack_id or known.rack_id,
+        client_id=command.client_id,
+        client_host=command.client_host,
+        topics=tuple(sorted(set(subscription.topics))),
+        regex=None,
+        rebalance_timeout_ms=command.rebalance_timeout_ms,
+        assignor=known.assignor,
+        classic=ClassicMember(command.session_timeout_ms, command.protocols),
     )
 
 

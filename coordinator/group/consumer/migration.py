@@ -251,13 +251,13 @@ class Migration:
             assert member.classic is not None
             classic.add(
                 JoinedMember(
-                    member.member_id,
-                    member.instance_id,
-                    member.client_id,
-                    member.client_host,
-                    member.classic.session_timeout_ms,
-                    member.rebalance_timeout_ms,
-                    member.classic.protocols,
+                    member_id=member.member_id,
+                    instance_id=member.instance_id,
+                    client_id=member.client_id,
+                    client_host=member.client_host,
+                    session_timeout_ms=member.classic.session_timeout_ms,
+                    rebalance_timeout_ms=member.rebalance_timeout_ms,
+                    protocols=member.classic.protocols,
                 )
             )
         classic.protocol = classic.elected_protocol()
