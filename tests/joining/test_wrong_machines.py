@@ -55,6 +55,8 @@ async def test_a_reverted_first_node_stops_and_joins_anew(tmp_path: Path, is_vot
         assert f"Move {a.data} away, and start the node with --join" in line
         a.data.rename(tmp_path / "away")
         assert await a.start("--join", b.token_file) == 1
+        if not is_voter:  # all three have crashed, so the partition may wait for the directory that is gone
+            await kraft("elect", "--unclean", "--execute", "--yes", TIMEOUT, *plain(a))
         assert "first order" in await records(*plain(a))
         assert all(each.process.running for each in (b, c))
 
