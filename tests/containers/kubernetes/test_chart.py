@@ -244,5 +244,14 @@ def test_restored_volumes_stay_out_of_the_original_cluster(new_namespace: NewNam
     live.kubectl("delete", "pod", "kraft-recover")
     live.kubectl("delete", "pvc", "data-kraft-0", "data-kraft-1")
     live.kubectl("scale", "statefulset/kraft", "--replicas=3")
+
+    def accept_loss() -> str:
+        """Elect leaders where partitions wait for a lost volume. Returns the pods' readiness."""
+        in_survivor = "exec", "kraft-2", "--", "kraft"
+        if "disk-missing" in live.kubectl(*in_survivor, "doctor", "--output=json", check=False):
+            live.kubectl(*in_survivor, "elect", "--unclean", "--execute", "--yes", check=False)
+        return live.kubectl("get", "statefulset/kraft", "-ojsonpath={.status.readyReplicas}")
+
+    eventually(accept_loss, lambda ready: ready.strip() == "3")
     live.until_ready()
     assert live.numbers() == written
