@@ -78,6 +78,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     producer_id_expiration_ms: int = _DAY_MS
     validate_all_records: bool = False
     restore_grace_ms: int = _DAY_MS
+    has_single_copy: bool = False
+    """Whether the log is opened without another in-sync replica, so that commits will wait for its syncs."""
     keeps_manifest: bool = False
     """Whether the cluster's level allows a manifest (see `logstore.manifest`)."""
     keeps_recovery_checkpoint: bool = False
@@ -88,6 +90,11 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Whether the cluster's level lets fetches and their replies tell of a log's last cleaning."""
     keeps_entries: bool = False
     """Whether the cluster's level allows entries (see `logstore.segments.entries`)."""
+
+    @property
+    def relies_on_syncs(self) -> bool:
+        """Whether acknowledgements promise a sync. A recovery then repeats the writes of a failed sync."""
+        return self.flush_messages == 1 or self.has_single_copy
 
     @property
     def deletes(self) -> bool:

@@ -85,6 +85,8 @@ class LocalReplica:
         self.outbox = outbox
         self.settings = settings
         self._configured = settings
+        self.awaits_syncs = settings.sync_before_acknowledging
+        """Whether this replica counts only its synced records; see `_decide_on_syncs`."""
         self._is_new_copy = False
         """Whether a reassignment adds this replica, which is not in sync yet."""
         self._follows_unclean_election = False
@@ -152,9 +154,18 @@ class LocalReplica:
     def durable_end(self) -> int:
         """The offset up to which this replica may acknowledge: the log end, or the synced end if required."""
         # A torn log cannot raise its recovery point, and its leader counts none of its acknowledgements.
-        if self.settings.sync_before_acknowledging and self.log.torn_at is None:
+        if self.awaits_syncs and self.log.torn_at is None:
             return min(self.log.recovery_point, self.log.end_offset)
         return self.log.end_offset
+
+    @property
+    def commits_by_sync_alone(self) -> bool:
+        """Whether this is a partition's only replica, and waits for syncs.
+
+        A request with acks=1 then waits for its commit too. As in Kafka, a client can therefore read each
+        record that such a partition has acknowledged.
+        """
+        return self.awaits_syncs and isinstance(self.role, LeaderRole) and not self.role.followers
 
     def deletable_end(self) -> int:
         """The offset below which retention may delete records: they are committed, and no hold needs them."""
@@ -238,6 +249,19 @@ class LocalReplica:
         for hold in self.holds.all:
             hold.configured(self)
         self.outbox.awake[self] = None
+        self._decide_on_syncs()
+
+    def _decide_on_syncs(self) -> None:
+        """Keep each committed record on two nodes, or on a disk. Follows each change of the committed ISR.
+
+        An ISR never has two brokers of one machine (`metadata.machines`), so its size is its number of nodes.
+        A proposed member does not count, because the controller may refuse that member. A leader that is left
+        alone syncs at once: it now has the only copy of the records that were committed before.
+        """
+        role = self.role
+        has_single_copy = isinstance(role, LeaderRole) and role.in_sync == 1
+        syncs_single_copy = has_single_copy and self.settings.syncs_single_copy
+        self.awaits_syncs = self.settings.sync_before_acknowledging or syncs_single_copy
         self.sync_if_required()
 
     def sync_if_required(self) -> None:
@@ -276,6 +300,7 @@ class LocalReplica:
         role.offline = image.offline
         role.adding = image.adding
         role.assign(tuple(image.replicas), now)
+        self._decide_on_syncs()
         self._advance_high_watermark(role, now)
 
     def _step_down(self, role: FollowerRole | OfflineRole) -> None:
@@ -340,7 +365,7 @@ class LocalReplica:
             leader.appended(first_offset, now)
         if len(leader.maximal) == 1:  # otherwise only a follower's fetch can commit these records
             self._advance_high_watermark(leader, now)
-        if self.watchers:
+        if self.watchers and not self.commits_by_sync_alone:  # there, nobody may read before the sync
             self.notify_watchers()
 
     def _check_holds(self, leader: LeaderRole, origin: Origin | None, now: float, is_urgent: bool) -> None:
@@ -677,6 +702,7 @@ class LocalReplica:
         if partition_epoch > leader.isr.committed.partition_epoch:
             leader.isr = CommittedIsr(isr, partition_epoch)
             self.partition_epoch = max(self.partition_epoch, partition_epoch)
+            self._decide_on_syncs()
             self._advance_high_watermark(leader, now)
 
     def isr_change_refused(self, change: IsrChange, error: ErrorCode, now: float) -> None:
@@ -803,7 +829,7 @@ class LocalReplica:
         if self.activity.is_idle:  # the partition needs its periodic checks again
             self.activity.note_append(self)
             self.log.integrity.call_scrubber()  # the new batches must age
-        if self.settings.sync_before_acknowledging or self._syncs.reaches_flush_messages():
+        if self.awaits_syncs or self._syncs.reaches_flush_messages():
             self.outbox.want_sync(self)
 
     def truncate_to_agreement(self, diverging: EpochEnd) -> None:
@@ -923,7 +949,7 @@ class LocalReplica:
             if damaged_to_drop(leader, self.log, self.settings.min_insync_replicas):
                 leader.is_isr_settled = False  # proposals are backing off, so the checks must go on
         if not isinstance(leader, LeaderRole) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
-            if not self._syncs.has_deadline:
+            if not self._syncs.has_deadline and not self.purgatory:  # a request may wait for a sync
                 self.activity.note_idle_check(self, now)
             return
         lag = self.settings.replica_lag_time_max

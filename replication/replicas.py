@@ -411,6 +411,8 @@ class Replicas:
         if earlier is not None:  # a replica of a deleted topic with the same name
             self._catch_up(earlier.key)
         config = self._settings.log_config(self._image, change.topic)
+        if self._has_single_copy(change):
+            config = replace(config, has_single_copy=True)
         return self._host.open_steps(
             change.topic,
             change.topic_id,
@@ -418,6 +420,14 @@ class Replicas:
             config,
             is_counted_on=change.new.counts_on(self.local_id),
         )
+
+    def _has_single_copy(self, change: PartitionDelta) -> bool:
+        """Whether no other broker is in sync, so that this one may soon commit records by its syncs alone."""
+        if any(broker != self.local_id for broker in change.new.isr):
+            return False
+        return self._settings.replication_settings(
+            self._image, change.topic, change.partition
+        ).syncs_single_copy
 
     def _open_if_possible(self, change: PartitionDelta) -> LogSteps[tuple[Log, int] | None]:
         key = (change.topic_id.bytes, change.partition)

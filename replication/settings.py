@@ -16,6 +16,8 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     replica_lag_time_max: float = 30.0
     sync_before_acknowledging: bool = False
     """With flush.messages=1 only synced records are acknowledged, so they survive a total power loss."""
+    syncs_single_copy: bool = False
+    """`log.flush.single.copy.enable`: a leader that is alone in the ISR commits only synced records."""
     elects_uncleanly: bool = False
     """`unclean.leader.election.enable`: the partition would rather lose records than wait for a replica."""
     leader_throttle: ThrottleRule | None = None

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kraft.launch.children import spawn_program
+from kraft.launch.development import NO_WAITS_FOR_SYNCS
 from kraft.launch.forking import ForkServer
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster
 from kraft.process.readiness import NodeAddresses
@@ -80,4 +81,5 @@ def forked_cluster(
     secure: bool = False,
 ) -> LocalCluster:
     """A `LocalCluster` of forked nodes. With `secure`, `.security.login(user)` has the clients' settings."""
+    settings = {**NO_WAITS_FOR_SYNCS, **(settings or {})}
     return _ForkedCluster(plan, settings, lambda _: ["kraft-node"], secret, FORKS.spawn, secure=secure)

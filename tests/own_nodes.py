@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from kafkawire.aliases import Buffer
+from kraft.launch.development import NO_WAITS_FOR_SYNCS
 from kraft.launch.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.process.clock import SystemClock
 from kraft.process.readiness import NodeAddresses
@@ -80,7 +81,10 @@ class _StallingFile(LocalFile):
 
 
 class OwnNodes:
-    """The nodes that run, and their disks, by node id. They stop with `stack`."""
+    """The nodes that run, and their disks, by node id. They stop with `stack`.
+
+    As in the test kit, a single copy is committed without a sync, unless `waits_for_syncs` is set.
+    """
 
     def __init__(
         self,
@@ -89,9 +93,11 @@ class OwnNodes:
         directory: Path,
         settings: Mapping[str, str] | None = None,
         wall_ahead_ms: int = 0,
+        *,
+        waits_for_syncs: bool = False,
     ) -> None:
         self.plan = plan
-        self._own_settings = settings or {}
+        self._own_settings = {**({} if waits_for_syncs else NO_WAITS_FOR_SYNCS), **(settings or {})}
         self._wall_ahead_ms = wall_ahead_ms
         self.disks: dict[int, StallingDisk] = {}
         self._stack = stack

@@ -27,7 +27,11 @@ DEVELOPMENT_SETTINGS: Final = {
 KAFKA_TIMINGS: Final = {"short.waits.enable": "false"}
 """With the production defaults, this gives clients Kafka's waits and the errors of a first use."""
 
+NO_WAITS_FOR_SYNCS: Final = {"log.flush.single.copy.enable": "false"}
+"""A cluster for development need not survive a power loss."""
+
 
 def timing_settings(*, kafka_timings: bool) -> Mapping[str, str]:
     """The defaults of a cluster for development. The user's settings win over them."""
-    return KAFKA_TIMINGS if kafka_timings else DEVELOPMENT_SETTINGS
+    timings = KAFKA_TIMINGS if kafka_timings else DEVELOPMENT_SETTINGS
+    return timings | NO_WAITS_FOR_SYNCS

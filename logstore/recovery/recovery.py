@@ -263,7 +263,7 @@ class LogLoader:
         epochs.truncate_end(self._segments[-1].next_offset)
         entries = epochs.entries
         promises_syncs = self._config.flush_messages == 1
-        may_have_failed_to_sync = promises_syncs and not clean
+        may_have_failed_to_sync = self._config.relies_on_syncs and not clean
         if epochs.is_guessed or (entries == known and not may_have_failed_to_sync):
             return
         is_unsynced = (entry.start_offset >= self._facts.known_to for entry in entries[len(known) :])
@@ -289,7 +289,7 @@ class LogLoader:
         self._cut_behind(last, before_cut)
         if self._config.keeps_entries and stored.is_complete and not segments[last].damage:
             _enter_again(segments[last], stored.end_position)
-        if self._config.flush_messages == 1:
+        if self._config.relies_on_syncs:
             for segment in segments[first:]:
                 _write_again(segment, self._facts.known_to)
         active = segments[-1]

@@ -217,6 +217,13 @@ LOG_MANAGER: Final = (
         Between(-1, LONG_MAX),
     ),
     broker_setting(
+        "log.flush.single.copy.enable",
+        _BOOLEAN,
+        True,
+        "Ours. While a leader is the only in-sync replica, its records are committed only after a sync to "
+        "disk. With `false`, as in Kafka, a power loss of that machine can lose acknowledged records.",
+    ),
+    broker_setting(
         "log.append.thread",
         ConfigType.STRING,
         "auto",

@@ -183,7 +183,7 @@ SEGMENTS: Final = (
         _LONG,
         LONG_MAX,
         "Records between syncs to disk. With 1, acknowledged records survive a power loss of all replicas. "
-        "The default relies on replication and the operating system.",
+        "The default relies on replication, and syncs each record only while a single replica is in sync.",
         Between(1, LONG_MAX),
         synonyms=(Synonym("log.flush.interval.messages"),),
     ),

@@ -44,6 +44,7 @@ def test_the_timings_are_defaults(tmp_path, settings_for, kafka_timings, given):
     settings = settings_for(tmp_path, given, kafka_timings)
     timings = {key: settings[key] for key in settings.keys() & {*DEVELOPMENT_SETTINGS, *KAFKA_TIMINGS}}
     assert timings == {**(KAFKA_TIMINGS if kafka_timings else DEVELOPMENT_SETTINGS), **given}
+    assert settings["log.flush.single.copy.enable"] == "false"
 
 
 def test_the_manual_lists_the_timings():

@@ -145,6 +145,7 @@ class Settings:
             min_insync_replicas=min_isr,
             replica_lag_time_max=LAG,
             sync_before_acknowledging=values.get("flush.messages") == "1",
+            syncs_single_copy=self._static.get("log.flush.single.copy.enable") == "true",
             leader_throttle=resolved.leader_throttle,
             follower_throttle=resolved.follower_throttle,
             join_wait=resolved.join_wait,

@@ -261,6 +261,7 @@ class BrokerConfiguration:
             min_insync_replicas=min_isr,
             replica_lag_time_max=lag,
             sync_before_acknowledging=log.flush_messages == 1,
+            syncs_single_copy=bool(self.value("log.flush.single.copy.enable")),
             elects_uncleanly=bool(values["unclean.leader.election.enable"]),
             leader_throttle=self._throttle(image, "leader.replication.throttled.rate", leaders),
             follower_throttle=self._throttle(image, "follower.replication.throttled.rate", followers),
@@ -305,6 +306,8 @@ class BrokerConfiguration:
                 "keeps_entries",
             ):
                 continue  # these follow the cluster's level
+            if name == "has_single_copy":
+                continue  # this follows the partition's ISR
             if name in _BROKER_ONLY:
                 settings[name] = value_of(broker_key(_BROKER_ONLY[name]), layers)
                 continue

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from kraft.server.stepping.read_threads import ReadThreads
 from kraft.server.system.threads import HAS_THREAD_CLOCKS, own_cpu_clock
 
-MAX_THREADS: Final = 64
+MAX_THREADS: Final = 512
 """More threads than callers; each caller runs one operation at a time. Threads start on demand."""
 
 _THREADS: Final = ThreadPoolExecutor(MAX_THREADS, thread_name_prefix="disk")

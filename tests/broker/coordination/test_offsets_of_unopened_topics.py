@@ -57,7 +57,9 @@ class Broker:
         clock = SystemClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
         outbox = PendingWork(lambda: None, directories.checkpoints.log_truncated)
-        configuration = BrokerConfiguration(1, {})
+        configuration = BrokerConfiguration(
+            1, {"log.flush.single.copy.enable": "false"}
+        )  # nothing syncs here
         self.failures: list[BaseException] = []
         self.metadata = MetadataCache()
         replicas = Replicas(

@@ -26,7 +26,7 @@ from tests.metadata.conftest import Cluster
 from tests.waiting import until
 
 FIRST, SECOND = DISKS
-SETTINGS = {"log.index.interval.bytes": "100"}
+SETTINGS = {"log.index.interval.bytes": "100", "log.flush.single.copy.enable": "false"}
 SMALL_SEGMENTS = {"internal_segment_bytes": "250"}
 ADDRESSES = BrokerAddresses((Endpoint("PLAINTEXT", "host1", 9092),), PeerEndpoint("host1", 9093))
 

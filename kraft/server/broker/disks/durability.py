@@ -17,6 +17,7 @@ from kraft.process.events import Events
 from kraft.server.broker.disks.deleted_logs import Deleted
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_syncs import LogSyncs, SyncLane, lane_of
+from kraft.server.broker.disks.sync_queue import SyncQueue
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.disk_threads import in_disk_thread
@@ -96,10 +97,14 @@ class Durability(Part):
         self._on_failure = on_failure
         self.syncs = syncs
         lanes = [SyncLane(path, is_awaited) for path in directories.paths for is_awaited in (True, False)]
-        self._wakes = {lane: asyncio.Event() for lane in lanes}
+        self._queues = {
+            lane: SyncQueue(
+                partial(syncs.sync_in_lane, lane), width=lane.width, logs_per_sync=lane.logs_per_sync
+            )
+            for lane in lanes
+        }
         self._space_changed = asyncio.Event()
         self._checkpointing = asyncio.Lock()
-        self._unsynced: dict[SyncLane, dict[LocalReplica, None]] = {lane: {} for lane in lanes}
         self._events = Events("log")
         self._find_spared = find_spared
         """Asked before each round of retention."""
@@ -114,17 +119,15 @@ class Durability(Part):
         """Check for logs that need a sync."""
         unsynced = self._outbox.unsynced
         for partition in unsynced:
-            lane = lane_of(partition)
-            self._unsynced[lane][partition] = None
-            self._wakes[lane].set()
+            self._queues[lane_of(partition)].add(partition)
         unsynced.clear()
 
     async def run(self) -> None:
         """Run until cancelled, or until a disk fails that the broker cannot do without."""
         try:
             async with asyncio.TaskGroup() as group:
-                for lane in self._wakes:
-                    group.create_task(self._sync_on_demand(lane))
+                for queue in self._queues.values():
+                    group.create_task(queue.run())
                 group.create_task(self._often(self._settings.high_watermarks, self._checkpoint_watermarks))
                 group.create_task(self._every(self._settings.recovery_points, self._sync_written_logs))
                 group.create_task(self._expiring(self._settings.retention, self._retain))
@@ -132,16 +135,7 @@ class Durability(Part):
                 group.create_task(self._expiring(self._settings.producers, self._expire_producers))
                 group.create_task(self._free_space())
         except* StorageError as failures:
-            self._on_failure(failures.exceptions[0])
-
-    async def _sync_on_demand(self, lane: SyncLane) -> None:
-        wake = self._wakes[lane]
-        while True:
-            await wake.wait()
-            wake.clear()
-            wanted = self._unsynced[lane]
-            self._unsynced[lane] = {}
-            await self.syncs.sync(wanted)
+            self._on_failure(_first_of(failures))
 
     async def sync_for_stop(self) -> None:
         """See `LogSyncs`."""
@@ -315,6 +309,13 @@ async def remove_segments(replica: LocalReplica, remove_some: Callable[[], int |
         removed += count
         await asyncio.sleep(0)
     return removed
+
+
+def _first_of(failure: BaseException) -> BaseException:
+    """The first exception of nested groups."""
+    while isinstance(failure, BaseExceptionGroup):
+        failure = failure.exceptions[0]
+    return failure
 
 
 def _remove_all(files: Iterable[ExpiredFile]) -> None:

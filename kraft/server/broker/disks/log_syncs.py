@@ -1,8 +1,8 @@
 """Syncs logs in threads.
 
 Logs whose acknowledgements wait for a sync have their own lane in each log directory, and never queue behind
-background syncs or another disk. Each lane runs one sync at a time; requests that arrive meanwhile share the
-next sync. After a failed sync the page cache cannot be trusted, so the log directory goes offline until a
+background syncs or another disk. That lane runs several syncs at a time, and the background lane one.
+After a failed sync the page cache cannot be trusted, so the log directory goes offline until a
 restart (Rebello et al., ATC'20).
 
 The kernel reports a failed write once. A write-back, or the sync within a queued change, may take that report
@@ -35,6 +35,10 @@ from replication.replicas import Replicas
 
 LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
+LOGS_PER_AWAITED_SYNC = 8
+"""Logs per sync where acknowledgements wait: the first log's requests also wait for the last log."""
+AWAITED_SYNCS_AT_ONCE = 16
+"""The threads that sync such logs in one log directory."""
 LOGS_FOR_VOLUME_SYNC = 64
 """From this many unsynced logs in a directory on, one sync of the whole volume serves them together."""
 LOGS_PER_VOLUME_SYNC = 512
@@ -50,6 +54,16 @@ class SyncLane(NamedTuple):
     is_awaited: bool
     """Whether acknowledgements wait for the sync."""
 
+    @property
+    def width(self) -> int:
+        """The syncs that may run at a time."""
+        return AWAITED_SYNCS_AT_ONCE if self.is_awaited else 1
+
+    @property
+    def logs_per_sync(self) -> int:
+        """The most logs that one thread syncs in a row."""
+        return LOGS_PER_AWAITED_SYNC if self.is_awaited else LOGS_PER_SYNC
+
 
 class _RunningSync(NamedTuple):
     """A sync that has yet to count. Its thread may have finished, and a write-back may still hold it up."""
@@ -60,7 +74,7 @@ class _RunningSync(NamedTuple):
 
 def lane_of(replica: LocalReplica) -> SyncLane:
     """The lane of a log's next sync."""
-    return SyncLane(parent_of(replica.log.directory), replica.settings.sync_before_acknowledging)
+    return SyncLane(parent_of(replica.log.directory), replica.awaits_syncs)
 
 
 class LogSyncs:
@@ -81,7 +95,7 @@ class LogSyncs:
         self._stalls = stalls
         self._on_synced = on_synced
         self._on_failure = on_failure
-        self._lanes: dict[SyncLane, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._lanes: dict[SyncLane, asyncio.Semaphore] = {}
         self._in_flight: dict[asyncio.Future[None], _RunningSync] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and syncs of changes, with the directories of their logs."""
@@ -97,9 +111,17 @@ class LogSyncs:
         for each in partitions:
             by_lane[lane_of(each)].append(each)
         for lane, logs in sorted(by_lane.items(), key=lambda each: not each[0].is_awaited):
-            for first in range(0, len(logs), LOGS_PER_SYNC):
-                async with self._lanes[lane]:
-                    await self._sync_by_directory(logs[first : first + LOGS_PER_SYNC])
+            for first in range(0, len(logs), lane.logs_per_sync):
+                await self.sync_in_lane(lane, logs[first : first + lane.logs_per_sync])
+
+    async def sync_in_lane(
+        self, lane: SyncLane, logs: Sequence[LocalReplica], volume: str | None = None
+    ) -> None:
+        """Sync a few logs together, once the lane has room. Raises StorageError."""
+        if lane not in self._lanes:
+            self._lanes[lane] = asyncio.Semaphore(lane.width)
+        async with self._lanes[lane]:
+            await self._sync_by_directory(logs, volume)
 
     async def sync_many(self, partitions: Iterable[LocalReplica]) -> None:
         """As `sync`. Many logs that no acknowledgement waits for share the syncs of their volume."""
@@ -111,10 +133,7 @@ class LogSyncs:
                 await self.sync(logs)
                 continue
             for first in range(0, len(logs), LOGS_PER_VOLUME_SYNC):
-                async with self._lanes[lane]:
-                    await self._sync_by_directory(
-                        logs[first : first + LOGS_PER_VOLUME_SYNC], volume=lane.path
-                    )
+                await self.sync_in_lane(lane, logs[first : first + LOGS_PER_VOLUME_SYNC], volume=lane.path)
 
     async def sync_for_stop(self) -> None:
         """Sync every changed log, and leave none busy. No other sync may run. Raises StorageError."""

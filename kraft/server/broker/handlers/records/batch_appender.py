@@ -216,7 +216,8 @@ class BatchAppender:
     ) -> ProduceResult:
         """Note an appended batch for the response, the metrics and sampling, and build its result."""
         topic, index, records = part
-        if produce.acks == _ACKS_ALL and replica.high_watermark <= appended.last_offset:
+        waits_for_commit = produce.acks == _ACKS_ALL or (produce.acks == 1 and replica.commits_by_sync_alone)
+        if waits_for_commit and replica.high_watermark <= appended.last_offset:
             uncommitted.append((replica, appended.last_offset + 1, replica.role))
         if self._disk_waits.behind:
             self._wait_for_disk(request, replica, len(records or b""))

@@ -2,6 +2,7 @@
 
 acks=0 gets no response, and a failed append closes the connection. acks=-1 (all) gets its response when every
 in-sync replica has the records; later requests proceed meanwhile. Responses keep the request order.
+acks=1 waits likewise if the partition has a single replica, whose sync commits the records.
 
 A transaction's first batch in a partition is verified with the transaction coordinator. From version 12 the
 coordinator also adds the partition to the transaction (KIP-890).

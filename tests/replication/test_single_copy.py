@@ -1,0 +1,124 @@
+"""A committed record is on two nodes, or on a disk: a leader that is alone in the ISR waits for its syncs."""
+
+import pytest
+
+from kafkawire.errors import ErrorCode
+from logstore.disk.storage import StorageError
+from tests.replication.conftest import LAG, Bench
+
+SYNCS = {"log.flush.single.copy.enable": "true"}
+
+
+def cluster_with(replicas):
+    bench = Bench(len(replicas), brokers=SYNCS)
+    bench.create(replicas, min_insync_replicas=1)
+    return bench
+
+
+def with_absent_follower():
+    """Broker 1 leads alone, and broker 2 is ready to come back."""
+    bench = cluster_with((1, 2))
+    bench.fence(2)
+    bench.unfence(2)
+    bench.apply_metadata()
+    assert bench.state().isr == (1,)
+    return bench
+
+
+@pytest.mark.parametrize("acks", [-1, 0, 1])
+def test_one_sync_commits_all_waiting_records_whatever_acks_is(acks):
+    bench = cluster_with((1,))
+    waiters = [bench.awaiting(1, bench.produce(1, acks=acks)) for _ in range(3)]
+    assert bench.partition(1).high_watermark == 0
+    bench.sync(1)
+    assert [waiter.outcomes for waiter in waiters] == [[ErrorCode.NONE]] * 3
+    bench.restart(1, power_lost=True)
+    assert bench.partition(1).log.end_offset == 3
+
+
+def test_two_copies_need_no_sync():
+    bench = cluster_with((1, 2))
+    waiter = bench.awaiting(1, bench.produce(1))
+    bench.fetch(2, 1, times=2)
+    assert waiter.outcomes == [ErrorCode.NONE]
+    assert not any(broker.replicas.outbox.unsynced for broker in bench.brokers.values())
+
+
+def fence_follower(bench):
+    bench.fence(2)
+    return 1
+
+
+def fence_leader(bench):
+    bench.fence(1)
+    return 2
+
+
+def let_follower_lag(bench):
+    bench.produce(1)
+    bench.now += LAG + 1
+    bench.partition(1).tick(bench.now)
+    assert bench.alter(1) == [ErrorCode.NONE]
+    return 1
+
+
+@pytest.mark.parametrize("leave_alone", [fence_follower, fence_leader, let_follower_lag])
+def test_a_replica_that_is_left_alone_syncs_before_it_commits_more(leave_alone):
+    bench = cluster_with((1, 2))
+    bench.produce(1)
+    bench.fetch(2, 1, times=3)
+    bench.produce(1)  # the new ISR alone must not commit this record
+    bench.fetch(2, 1)
+    survivor = leave_alone(bench)
+    bench.apply_metadata()
+    replica = bench.partition(survivor)
+    assert bench.state().isr == (survivor,)
+    assert replica.high_watermark <= 1
+    bench.sync(survivor)
+    assert replica.high_watermark == replica.log.recovery_point == replica.log.end_offset
+
+
+def test_a_follower_counts_only_once_the_controller_has_accepted_it():
+    bench = with_absent_follower()
+    bench.fetch(2, 1)
+    waiter = bench.awaiting(1, bench.produce(1))
+    bench.fetch(2, 1, times=2)
+    assert waiter.outcomes == []
+    assert bench.alter(1) == [ErrorCode.NONE]
+    assert waiter.outcomes == [ErrorCode.NONE]
+    assert bench.partition(1).log.recovery_point == 0
+
+
+def test_records_from_before_a_kill_are_committed_after_their_sync():
+    bench = cluster_with((1,))
+    bench.produce(1)
+    bench.restart(1)
+    assert bench.partition(1).high_watermark == 0
+    bench.sync(1)
+    assert bench.partition(1).high_watermark == 1
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_failed_sync_leaves_no_hole_before_later_records(seed):
+    """The kernel marks the pages of a failed sync clean, so no later sync would write them."""
+    bench = cluster_with((1,))
+    storage = bench.brokers[1].host.storage
+    storage._rng.seed(seed)
+    bench.produce(1)
+    storage.fail_syncs()
+    with pytest.raises(StorageError):
+        bench.sync(1)
+    bench.restart(1)
+    bench.produce(1)
+    bench.sync(1)
+    bench.restart(1, power_lost=True)
+    assert [offset for offset, _ in bench.log_of(1)] == [0, 1]
+
+
+def test_a_request_times_out_while_the_sync_hangs():
+    bench = cluster_with((1,))
+    waiter = bench.awaiting(1, bench.produce(1), timeout=5.0)
+    for _ in range(6):
+        bench.now += 1
+        bench.brokers[1].replicas.tick(bench.now)
+    assert waiter.outcomes == [ErrorCode.REQUEST_TIMED_OUT]
