@@ -1,5 +1,6 @@
 """confluent-kafka clients as the benchmarks use them. Everything here blocks: call it in a thread."""
 
+import contextlib
 import time
 from typing import NamedTuple
 
@@ -142,6 +143,17 @@ def consume(bootstrap: str, topic: str, count: int, **settings: Setting) -> floa
         return time.perf_counter() - started
     finally:
         consumer.close()
+
+
+def require_stored(bootstrap: str, topic: str, partitions: int, sent: int) -> None:
+    """Raise ClientFailedError unless the topic's partitions have `sent` records in all."""
+    with contextlib.closing(Consumer({**quiet(bootstrap), "group.id": topic})) as consumer:
+        ends = [
+            consumer.get_watermark_offsets(TopicPartition(topic, index), TIMEOUT)[1]
+            for index in range(partitions)
+        ]
+    if sum(ends) != sent:
+        raise ClientFailedError(f"{sum(ends)} of {sent} records were stored")
 
 
 def end_offset(bootstrap: str, topic: str) -> int:

@@ -1,4 +1,4 @@
-"""Runs a cluster of kraft-node or of Apache Kafka from the same properties, with default settings."""
+"""Runs a cluster of kraft-node or of Apache Kafka from the same properties, at equal durability."""
 
 import asyncio
 import contextlib
@@ -20,6 +20,7 @@ from benchmarks.machine import CpuMeter
 from interop import apache_kafka
 from interop.jvm import java, tail
 from kraft.launch.children import StartError, reserve_port
+from kraft.launch.development import NO_WAITS_FOR_SYNCS
 from kraft.launch.local_cluster import HOST
 from kraft.system.parent_exit import die_with_parent
 
@@ -85,11 +86,14 @@ async def running(
     jars: Path | None,
     python: str | None = None,
     properties: Mapping[str, str] | None = None,
+    *,
+    syncs: bool = False,
+    variables: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Rival]:
     """Run nodes with both roles: Apache Kafka from `jars`, else the kraft-node of `python`.
 
-    `authority` is the file that `write_certificates` has returned. None leaves out the TLS listener. Raises
-    StartError.
+    `authority` is the file that `write_certificates` has returned. None leaves out the TLS listener. `syncs`
+    says whether a single node syncs its records before it acknowledges them. Raises StartError.
     """
     listeners = ("PLAINTEXT", "CONTROLLER", "SSL") if authority else ("PLAINTEXT", "CONTROLLER")
     ports = {1 + index: {name: reserve_port() for name in listeners} for index in range(nodes)}
@@ -99,6 +103,8 @@ async def running(
     commands = {}
     for node_id, home in homes.items():
         settings = _settings(node_id, ports, home) | dict(properties or {})
+        if nodes == 1:
+            settings |= _durability(is_kafka=jars is not None, syncs=syncs)
         if authority:
             settings |= {
                 "ssl.keystore.type": "PEM",
@@ -122,7 +128,7 @@ async def running(
         began = time.perf_counter()
         processes = {}
         for node_id, home in homes.items():
-            processes[node_id] = stack.enter_context(_spawn(commands[node_id], home / "node.log"))
+            processes[node_id] = stack.enter_context(_spawn(commands[node_id], home / "node.log", variables))
             stack.callback(processes[node_id].kill)
         logs = {node_id: home / "node.log" for node_id, home in homes.items()}
         for node_id, log in logs.items():
@@ -177,7 +183,19 @@ def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path) 
     }
 
 
-def _spawn(command: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
+def _durability(*, is_kafka: bool, syncs: bool) -> dict[str, str]:
+    """A single node of kraft-node syncs by default, and one of Apache Kafka does not."""
+    if is_kafka:
+        return {"log.flush.interval.messages": "1"} if syncs else {}
+    return {} if syncs else dict(NO_WAITS_FOR_SYNCS)
+
+
+def _spawn(
+    command: Sequence[str], log: Path, variables: Mapping[str, str] | None = None
+) -> subprocess.Popen[bytes]:
+    inherited = {
+        name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
+    }
     parent = os.getpid()
     with log.open("wb") as output:
         return subprocess.Popen(
@@ -186,9 +204,7 @@ def _spawn(command: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            env={
-                name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
-            },
+            env=inherited | dict(variables or {}),
             preexec_fn=lambda: die_with_parent(parent),  # noqa: PLW1509 - one system call, without locks
         )
 

@@ -26,7 +26,7 @@ def _one_by_one(side: Side, operation: Callable[[], None], count: int, noun: str
 
 
 @contextlib.contextmanager
-def offset_commits(side: Side) -> Iterator[Turn]:
+def offset_commits(side: Side, commits: int = 2000) -> Iterator[Turn]:
     """Commits of a new offset for each of ten partitions."""
     topic = side.new_topic(OFFSETS)
     offsets = itertools.count()
@@ -40,11 +40,11 @@ def offset_commits(side: Side) -> Iterator[Turn]:
     settings = {**side.client, "group.id": topic, "enable.auto.commit": False}
     with contextlib.closing(Consumer(settings)) as consumer:
         consumer.committed([TopicPartition(topic, 0)], TIMEOUT)  # waits for the coordinator
-        yield partial(_one_by_one, side, commit, 2000, "commit")
+        yield partial(_one_by_one, side, commit, commits, "commit")
 
 
 @contextlib.contextmanager
-def transactions(side: Side) -> Iterator[Turn]:
+def transactions(side: Side, count: int = 250) -> Iterator[Turn]:
     """Transactions with one record of 100 bytes for each of two partitions."""
     topic = side.new_topic(PARTITIONS_OF_TRANSACTION)
     producer = Producer({**side.client, "transactional.id": topic, "linger.ms": 0})
@@ -56,4 +56,4 @@ def transactions(side: Side) -> Iterator[Turn]:
             producer.produce(topic, bytes(100), partition=index)
         producer.commit_transaction(TIMEOUT)
 
-    yield partial(_one_by_one, side, transact, 250, "transaction")
+    yield partial(_one_by_one, side, transact, count, "transaction")

@@ -1,4 +1,4 @@
-"""Loads in which confluent-kafka writes or reads one partition as fast as it can."""
+"""Loads in which confluent-kafka writes or reads as fast as it can."""
 
 import contextlib
 import itertools
@@ -20,6 +20,14 @@ TIMED_EVERY = 100
 READ_AT_ONCE = 1000
 BACKLOG_AGE = 2.0
 """Seconds after which kraft-node verifies batches at each read."""
+BY_KEY = -1
+"""The partition with which the client chooses one by the record's key."""
+IDEMPOTENT = {"enable.idempotence": True}
+WITHOUT_BATCHES = {
+    "linger.ms": 0,
+    "batch.num.messages": 1,
+    "queue.buffering.max.messages": 500,
+}
 
 
 @contextlib.contextmanager
@@ -31,6 +39,7 @@ def _producing(
     settings: Mapping[str, Setting],
     *,
     has_keys: bool = False,
+    partitions: int = 1,
 ) -> Iterator[Turn]:
     """The client's queue is short, because the time in that queue counts as a record's wait."""
     producer = Producer({**side.client, "acks": "all", "queue.buffering.max.messages": 20_000, **settings})
@@ -38,6 +47,7 @@ def _producing(
     numbers = itertools.count()
     values = [chance.randbytes(size // 2).ljust(size) for _ in range(1000)]  # half of a value compresses
     count = side.scaled(records)
+    partition = 0 if partitions == 1 else BY_KEY
     sent = 0
     waits: list[float] = []
 
@@ -50,9 +60,9 @@ def _producing(
         while True:
             try:
                 if number % TIMED_EVERY:
-                    producer.produce(topic, value, key, 0)
+                    producer.produce(topic, value, key, partition)
                 else:
-                    producer.produce(topic, value, key, 0, timed)
+                    producer.produce(topic, value, key, partition, timed)
                     producer.poll(0)
             except BufferError:
                 producer.poll(0.001)
@@ -68,8 +78,7 @@ def _producing(
                 send(number)
             producer.flush(TIMEOUT)
         sent += count
-        if (stored := clients.end_offset(side.rival.bootstrap, topic)) != sent:
-            raise ClientFailedError(f"{stored} of {sent} records were stored")
+        clients.require_stored(side.rival.bootstrap, topic, partitions, sent)
         return Outcome.of(measured, count, "record", waits)
 
     yield turn
@@ -83,13 +92,23 @@ def compacted(codec: str, side: Side) -> contextlib.AbstractContextManager[Turn]
 
 def request_for_each(side: Side) -> contextlib.AbstractContextManager[Turn]:
     """Records of 100 bytes without batching, with up to 500 requests in flight."""
-    settings = {
-        "linger.ms": 0,
-        "batch.num.messages": 1,
-        "queue.buffering.max.messages": 500,
-        "queue.buffering.backpressure.threshold": 500,
-    }
+    settings = WITHOUT_BATCHES | {"queue.buffering.backpressure.threshold": 500}
     return _producing(side, side.new_topic(), 10_000, 100, settings)
+
+
+def idempotent_request_for_each(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """The same with idempotence, which allows five requests in flight."""
+    return _producing(side, side.new_topic(), 1000, 100, WITHOUT_BATCHES | IDEMPOTENT)
+
+
+def keys_on_many_partitions(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """Records of 100 bytes, which their keys spread over 100 partitions."""
+    return _producing(side, side.new_topic(100), 100_000, 100, IDEMPOTENT, has_keys=True, partitions=100)
+
+
+def idempotent_bulk(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """As `bulk_produce`, with idempotence."""
+    return _producing(side, side.new_topic(), BULK_RECORDS, BULK_SIZE, IDEMPOTENT)
 
 
 def bulk_produce(side: Side) -> contextlib.AbstractContextManager[Turn]:
