@@ -13,7 +13,10 @@ _NAME = re.compile(r"(.+)\.priority-(plus|minus)-([1-9])")
 
 def priority_topic(topic: str, priority: int) -> str:
     """The topic that holds the tasks of `topic` with one of the `PRIORITIES`."""
-    return f"{topic}.priority-{'plus' if priority > 0 else 'minus'}-{abs(priority)}" if priority else topic
+    if not priority:
+        return topic
+    sign = "plus" if priority > 0 else "minus"
+    return f"{topic}.priority-{sign}-{abs(priority)}"
 
 
 def split_priority(name: str) -> tuple[str, int]:

@@ -93,7 +93,8 @@ def _settings(context: _Context) -> dict[str, str]:
     registry = context.schemaregistry or context.avro or _Section()
     if url := registry.url or registry.schemaregistry:
         secure = _enabled(registry.tls)
-        settings[REGISTRY_URL] = url if "://" in url else f"{'https' if secure else 'http'}://{url}"
+        scheme = "https" if secure else "http"
+        settings[REGISTRY_URL] = url if "://" in url else f"{scheme}://{url}"
         settings[REGISTRY_LOGIN] = registry.username and f"{registry.username}:{registry.password or ''}"
         settings[REGISTRY_AUTHORITY] = secure.ca if secure else None
     return {key: value for key, value in settings.items() if value}

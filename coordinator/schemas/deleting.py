@@ -52,7 +52,10 @@ def clear_for_import(shard: RegistryShard, scope: str) -> list[LogRecord]:
 
     A scope with a live version is refused.
     """
-    subjects = [scope] if bare(scope) else subjects_with(shard, ANY_CONTEXT if scope == GLOBAL else scope)
+    if bare(scope):
+        subjects = [scope]
+    else:
+        subjects = subjects_with(shard, ANY_CONTEXT if scope == GLOBAL else scope)
     if any(versions_of(shard, subject) for subject in subjects):
         raise RegistryError(
             Code.NOT_PERMITTED, "Cannot import since found existing subjects. Use force=true."

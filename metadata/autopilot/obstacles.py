@@ -60,9 +60,8 @@ class Obstacle(NamedTuple):
 
     @property
     def sentence(self) -> str:
-        more = (
-            f" and {self.times - 1:,} more partition{'s' if self.times > 2 else ''}" if self.times > 1 else ""
-        )
+        noun = "partitions" if self.times > 2 else "partition"
+        more = f" and {self.times - 1:,} more {noun}" if self.times > 1 else ""
         return self.kind.value.format(
             broker=self.node_id, partitions=self.example + more, example=self.example
         )

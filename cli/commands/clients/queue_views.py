@@ -39,7 +39,9 @@ def dead_letters_cell(queue: QueueDetails) -> Styled:
 
 def queue_note(queue: QueueDetails) -> Styled | None:
     """The marks of a queue; red unless the queue only lacks workers."""
-    return Styled(queue.note, "yellow" if queue.note == "no workers" else "bold red") if queue.note else None
+    if not queue.note:
+        return None
+    return Styled(queue.note, "yellow" if queue.note == "no workers" else "bold red")
 
 
 def totals(queue: QueueDetails) -> dict[str, Cell]:

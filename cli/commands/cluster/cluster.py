@@ -129,7 +129,8 @@ def broker_table(overview: ClusterOverview) -> Table:
     rows: list[list[Cell]] = []
     has_machines = any(broker.machine is not None for broker in overview.brokers)
     for broker in overview.brokers:
-        machine = [broker.node_id if broker.machine is None else broker.machine] if has_machines else []
+        machine_id = broker.node_id if broker.machine is None else broker.machine
+        machine = [machine_id] if has_machines else []
         counts = (broker.leaders, broker.preferred, broker.replicas, broker.in_sync)
         known = [None if overview.partitions is None else count for count in counts]
         if overview.outdated:

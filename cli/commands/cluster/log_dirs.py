@@ -215,11 +215,7 @@ def directory_table(directories: Sequence[BrokerDirectory]) -> Table:
             _state(directory),
             None if directory.error else count(len(directory.replicas)),
             None if directory.error else size(directory.size),
-            *(
-                [f"{directory.strays} ({format_size(directory.stray_size)})" if directory.strays else None]
-                if has_strays
-                else []
-            ),
+            *([_strays_cell(directory)] if has_strays else []),
             size(directory.free),
             None if directory.used_share is None else Styled(f"{directory.used_share:.0%}", is_quantity=True),
             directory.path,
@@ -228,6 +224,10 @@ def directory_table(directories: Sequence[BrokerDirectory]) -> Table:
     )
     strays = ["strays"] if has_strays else []
     return Table(("broker", "state", "replicas", "size", *strays, "disk free", "disk used", "path"), rows)
+
+
+def _strays_cell(directory: BrokerDirectory) -> str | None:
+    return f"{directory.strays} ({format_size(directory.stray_size)})" if directory.strays else None
 
 
 def _state(directory: BrokerDirectory) -> Styled | str:

@@ -208,7 +208,12 @@ async def _switch(session: Invocation, name: str, verb: str) -> None:
     if session.proceeds(f"{verb} mirror {name}"):
         is_paused = verb == "pause"
         is_change = await set_paused(session.target, name, is_paused=is_paused)
-        line = f"{verb}d {name}" if is_change else f"{name} is {'already' if is_paused else 'not'} paused"
+        if is_change:
+            line = f"{verb}d {name}"
+        elif is_paused:
+            line = f"{name} is already paused"
+        else:
+            line = f"{name} is not paused"
         session.show({"name": name, "is_paused": is_paused}, lambda: [line], [name])
 
 

@@ -106,7 +106,10 @@ def format_duration(milliseconds: float) -> str:
         count, rest = divmod(rest, length)
         if count or parts:
             parts.append(f"{count}{unit}" if count else "")
-    return ("-" if milliseconds < 0 else "") + "".join(parts[:2]) if parts else "0s"
+    if not parts:
+        return "0s"
+    sign = "-" if milliseconds < 0 else ""
+    return sign + "".join(parts[:2])
 
 
 def format_age(milliseconds: float) -> str:

@@ -248,4 +248,6 @@ def _block(head: str, body: str) -> str:
 
 
 def _range(first: int, last: int, most: int) -> str:
-    return str(first) if first == last else f"{first} to {'max' if last == most else last}"
+    if first == last:
+        return str(first)
+    return f"{first} to max" if last == most else f"{first} to {last}"

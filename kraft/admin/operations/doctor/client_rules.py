@@ -166,7 +166,8 @@ def _about(
 
 def _lags(groups: list[GroupDetails]) -> tuple[str, ...]:
     def text(group: GroupDetails) -> str:
-        age = f", {'>=' if group.lag_ms_is_partial else ''}{format_age(group.lag_ms)}" if group.lag_ms else ""
+        at_least = ">=" if group.lag_ms_is_partial else ""
+        age = f", {at_least}{format_age(group.lag_ms)}" if group.lag_ms else ""
         return f"{group.group_id} ({'>=' if group.lag_is_partial else ''}{group.lag:,}{age})"
 
     return tuple(map(text, groups))

@@ -181,11 +181,8 @@ def _about(
 
 
 def _backlog(queue: QueueDetails) -> str:
-    age = (
-        f", the oldest {'>=' if queue.oldest_is_partial else ''}{format_age(queue.oldest_ms)}"
-        if queue.oldest_ms
-        else ""
-    )
+    at_least = ">=" if queue.oldest_is_partial else ""
+    age = f", the oldest {at_least}{format_age(queue.oldest_ms)}" if queue.oldest_ms else ""
     return (">=" if queue.is_partial else "") + counted(queue.depth or 0, "task") + age
 
 

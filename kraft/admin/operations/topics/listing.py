@@ -120,7 +120,9 @@ def records_text(records: int | None) -> str:
 
 def size_text(size: int | None, is_local: bool = False) -> str:
     """`1.5 GiB`, or `at least 1.5 GiB` for the local part of a tiered topic."""
-    return "an unknown size" if size is None else ("at least " if is_local else "") + format_size(size)
+    if size is None:
+        return "an unknown size"
+    return f"at least {format_size(size)}" if is_local else format_size(size)
 
 
 async def list_topics(target: Target, *, internal: bool = False, measured: bool = True) -> TopicList:

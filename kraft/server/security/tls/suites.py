@@ -63,7 +63,8 @@ def openssl_name(suite: str) -> str | None:
     if found is None:
         return None
     exchange, signature, bits, mode, digest = found.groups()
-    cipher = (f"AES{bits}", mode if mode == "GCM" else None, digest) if bits else ("CHACHA20", "POLY1305")
+    named_mode = mode if mode == "GCM" else None
+    cipher = (f"AES{bits}", named_mode, digest) if bits else ("CHACHA20", "POLY1305")
     return "-".join(filter(None, (exchange, signature, *cipher)))
 
 
