@@ -29,8 +29,8 @@ BUGS = {
     # A request or a flipped bit ends a node.
     "configs-repeated-in-reply": PlantedEdit(
         "metadata.controller.topics.topics:_ShownConfigs.of",
-        "if overrides else ()",
-        "if overrides else self.defaults",
+        "return self._without_overrides[default_min_isr]",
+        "return self.defaults",
         "metadata/controller/test_controller_topics.py",
         "test_thousands_of_new_topics_fit_into_one_reply",
     ),
@@ -165,7 +165,7 @@ BUGS = {
     ),
     "configs-resolved-for-each-topic": PlantedEdit(
         "kraft.server.broker.handlers.configs.describe_configs:DescribeConfigsHandler._result",
-        "if not plain",
+        "if topic.default_min_isr not in plain",
         "if True",
         "broker/handlers/test_requests_in_steps.py",
         "test_topics_without_overrides_share_the_work_of_describing_their_configs",
