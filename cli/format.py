@@ -14,6 +14,7 @@ import msgspec
 from cli.configs import report_mistakes
 from cli.frame.changes import ChangeMode
 from cli.kafka_data import has_kafka_logs, refuse_kafka_data
+from cli.node_files import creating_node_files
 from cli.run import RunOptions, gather_config
 from cli.terminal.streams import current_terminal
 from kafkawire.access.scram_keys import DIGESTS, MIN_ITERATIONS, keys_of
@@ -41,6 +42,7 @@ class FormatOptions(msgspec.Struct, frozen=True):
     ignore_formatted: bool
 
 
+@creating_node_files()
 def run_format(options: FormatOptions, mode: ChangeMode) -> int:
     """Format the node's directories; returns the exit status."""
     try:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from cli.configs import report_mistakes
 from cli.frame.changes import DECLINED, NOT_AGREED, NOT_AGREED_ADVICE, ChangeMode
+from cli.node_files import creating_node_files
 from cli.run import RunOptions, gather_config
 from cli.terminal.streams import current_terminal
 from kraft.process.clock import SystemClock
@@ -29,6 +30,7 @@ from logstore.disk.storage import LocalStorage, StorageError
 _CONNECT_TIMEOUT: Final = 2.0
 
 
+@creating_node_files()
 def run_recover(node: RunOptions, mode: ChangeMode) -> int:
     """Show the plan, and carry it out unless the mode is a preview. Returns the exit status."""
     terminal = current_terminal()

@@ -16,6 +16,7 @@ from cli.kafka_data import (
     refuse_kafka_data,
     with_kafkas_node_id,
 )
+from cli.node_files import creating_node_files
 from cli.node_import import import_node
 from kraft.process.complaints import complain
 from kraft.process.events import LogFormat
@@ -180,6 +181,7 @@ def run_node(options: RunOptions) -> int:
     )
 
 
+@creating_node_files()
 def run_configured(configure: Callable[[], NodeConfig]) -> int:
     """Run the node that `configure` returns, or report its error; returns the exit status."""
     try:

@@ -104,7 +104,7 @@ def install(root: Path = Path("/")) -> None:
         (root / link).symlink_to(launcher)
     for folder in _MOUNT_POINTS:
         (root / folder).mkdir(parents=True, exist_ok=True)
-        (root / folder).chmod(0o1777)
+        (root / folder).chmod(0o777)  # with the sticky bit, no other user could replace the node's files
     for path, text in STOCK_FILES.items():
         _write_editable(root / path, text, 0o666)
 

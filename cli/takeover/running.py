@@ -10,6 +10,7 @@ from typing import NamedTuple
 from cli.configs import report_mistakes
 from cli.frame.changes import DECLINED, NOT_AGREED, NOT_AGREED_ADVICE, ChangeMode
 from cli.kafka_data import ZOOKEEPER, config_before_takeover, follows_kafka, named_directories
+from cli.node_files import creating_node_files
 from cli.run import RunOptions, read_start
 from cli.takeover.report import discard_lines, dry_run_lines, release_lines
 from cli.terminal.streams import current_terminal
@@ -54,6 +55,7 @@ def run_discard(flags: NodeFlags, mode: ChangeMode) -> int:
     return _reporting(flags, partial(_discard, mode))
 
 
+@creating_node_files()
 def _reporting(flags: NodeFlags, run: Callable[[Start, Sequence[Path]], int]) -> int:
     if not CAN_FORK:
         return complain("a takeover does not run on Windows", advice="Use Linux, for example in WSL.")

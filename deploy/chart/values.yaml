@@ -89,7 +89,7 @@ podSecurityContext:
   runAsUser: 10001
   runAsGroup: 10001
   fsGroup: 10001
-  # Otherwise each mount would make the node's secrets readable for the group.
+  # Otherwise each mount would set the group of every file, which takes long.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 

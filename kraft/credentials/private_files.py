@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from kraft.system import files
+from kraft.system.modes import under_rule
 
 PRIVATE: Final = files.PRIVATE
 PUBLIC: Final = files.PUBLIC
@@ -20,7 +21,7 @@ def replace_file(path: Path, text: str, mode: int = PRIVATE) -> None:
     """
     if path.is_symlink():
         path = Path(os.path.realpath(path))
-    path.parent.mkdir(0o700 if mode == PRIVATE else 0o777, parents=True, exist_ok=True)
+    path.parent.mkdir(under_rule(0o700) if mode == PRIVATE else 0o777, parents=True, exist_ok=True)
     descriptor, draft = tempfile.mkstemp(prefix=".", suffix=".new", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:

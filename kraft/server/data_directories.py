@@ -25,7 +25,7 @@ from kraft.credentials.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
 from kraft.server.config.start import MEMBERSHIP_FILE
 from kraft.server.config.taken_over import OWN_FOLDER
-from kraft.system import files
+from kraft.system import files, modes
 from logstore.checkpoints import (
     META_PROPERTIES,
     MetaProperties,
@@ -158,7 +158,7 @@ def keep_private(directory: str, prefix: str) -> None:
     with suppress(OSError), os.scandir(directory) as entries:  # only the owner may change a mode
         for each in entries:
             if each.name.startswith(prefix) and each.is_dir() and each.stat().st_mode & 0o007:
-                os.chmod(each.path, 0o700)
+                os.chmod(each.path, modes.under_rule(0o700))
 
 
 def bar_directories(storage: Storage, config: NodeConfig, reason: str) -> FormatError:
@@ -331,8 +331,8 @@ def locked_directories(
 
 def _lock(directory: str, descriptors: list[int]) -> None:
     try:
-        os.makedirs(directory, exist_ok=True)
-        descriptors.append(os.open(f"{directory}/{LOCK_FILE}", os.O_CREAT | os.O_RDWR, 0o644))
+        os.makedirs(directory, modes.DATA_FOLDER, exist_ok=True)
+        descriptors.append(os.open(f"{directory}/{LOCK_FILE}", os.O_CREAT | os.O_RDWR, 0o666))
         files.lock(descriptors[-1], wait=False)
     except BlockingIOError:
         raise FormatError(

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from kraft.system.modes import under_rule
+
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o644
 NOT_A_DIRECTORY: Final = (errno.ENOTDIR, errno.EINVAL) if sys.platform == "win32" else (errno.ENOTDIR,)
@@ -116,12 +118,12 @@ else:
         change()
 
     def set_mode(descriptor: int, mode: int) -> None:
-        """Make an open file PRIVATE or PUBLIC."""
-        os.fchmod(descriptor, mode)
+        """Make an open file PRIVATE or PUBLIC, within the rule of `kraft.system.modes`."""
+        os.fchmod(descriptor, under_rule(mode))
 
     def has_mode(path: Path, mode: int) -> bool:
-        """Whether a file has exactly these permissions."""
-        return path.stat().st_mode & 0o777 == mode
+        """Whether a file has exactly these permissions, or those that `set_mode` makes of them."""
+        return path.stat().st_mode & 0o777 in (mode, under_rule(mode))
 
     def take_owner(descriptor: int, earlier: os.stat_result) -> None:
         """Give an open file the owner of an earlier file."""

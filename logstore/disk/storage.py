@@ -31,6 +31,8 @@ from logstore.system.files import (
 )
 from logstore.system.write_back import PIECE, begin_write_back, check_written, write_back
 
+_NEW_FILE: Final = 0o666
+"""The umask decides who may use a file."""
 BLOCK: Final = 4096
 """Bytes that most file systems allocate at a time."""
 
@@ -290,11 +292,11 @@ class LocalStorage:
     def open(self, path: str, *, create: bool = False) -> LocalFile:
         flags = os.O_RDWR | BINARY | (os.O_CREAT if create else 0)
         try:
-            return LocalFile(self, path, os.open(path, flags, 0o644))
+            return LocalFile(self, path, os.open(path, flags, _NEW_FILE))
         except FileNotFoundError:
             raise
         except OSError as error:
-            return LocalFile(self, path, self.repeat(partial(os.open, path, flags, 0o644), error, path))
+            return LocalFile(self, path, self.repeat(partial(os.open, path, flags, _NEW_FILE), error, path))
 
     def exists(self, path: str) -> bool:
         try:
@@ -418,7 +420,7 @@ class LocalStorage:
 
     def allocate(self, path: str, size: int) -> None:
         try:
-            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | BINARY, 0o644)
+            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | BINARY, _NEW_FILE)
             try:
                 _resize(descriptor, size)
             finally:
@@ -447,7 +449,7 @@ def _write_all(descriptor: int, position: int, data: Buffer) -> None:
 def _replace_text(path: str, text: str, durable: bool) -> None:
     # Use few system calls: each new log has such a file, and there may be thousands.
     temporary = f"{path}.tmp"
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | BINARY, 0o644)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | BINARY, _NEW_FILE)
     try:
         data = memoryview(text.encode())
         while data:

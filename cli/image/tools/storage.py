@@ -11,6 +11,7 @@ from cli.image.container import StartRequest, read_container
 from cli.image.start import store_first_users
 from cli.image.tools.frame import ToolParser
 from cli.kafka_data import follows_kafka
+from cli.node_files import creating_node_files
 from cli.run import check_directories
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.random_ids import random_id
@@ -51,6 +52,7 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
+@creating_node_files()
 def _format(options: argparse.Namespace) -> list[str]:
     overrides = {"cluster.id": Setting(options.cluster_id, "--cluster-id")}
     if options.initial_controllers:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from kraft.server.config.values import Role, Secret, parse_secret
 from kraft.system import files
+from kraft.system.modes import under_rule
 from kraft.system.user_folders import state_folder
 
 _LOOKUP_TIMEOUT: Final = 1.0
@@ -58,7 +59,7 @@ def user_secret(environment: Mapping[str, str]) -> Secret:
 
     path = state_folder(environment) / "cluster.secret"
     if not path.exists():
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        path.parent.mkdir(mode=under_rule(0o700), parents=True, exist_ok=True)
         # Nodes may start at the same moment. Only one hard link succeeds, and its file is complete.
         descriptor, draft = tempfile.mkstemp(dir=path.parent)
         try:

@@ -30,7 +30,7 @@ from kraft.server.iceberg.table_rounds import TableRounds
 from kraft.server.object_store.opening import open_store
 from kraft.server.object_store.store import ObjectStore
 from kraft.server.object_store.table_folder import ChecksumCache
-from kraft.system import children
+from kraft.system import children, modes
 from kraft.system.parent_exit import die_with_parent
 from kraft.system.sockets import connect_pair_end
 
@@ -133,7 +133,8 @@ def main() -> None:
     pa.set_cpu_count(1)
     configure_logging(settings.log_format, node_id=settings.node_id)
     remove_abandoned_folders()
-    with children.parent_socket() as control:
+    closed = modes.closed_to_others(shares_with_group=settings.shares_with_group)
+    with closed, children.parent_socket() as control:
         asyncio.run(_serve(settings, control))
 
 

@@ -23,6 +23,8 @@ class ChildSettings(msgspec.Struct, frozen=True):
     parent_pid: int
     log_format: LogFormat
     follows_crash: bool
+    shares_with_group: bool
+    """See `kraft.system.modes`."""
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True):

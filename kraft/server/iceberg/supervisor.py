@@ -26,7 +26,7 @@ from kraft.server.iceberg import messages
 from kraft.server.iceberg.bridge import bridge
 from kraft.server.iceberg.messages import Assign, MessageLink, UseBucket
 from kraft.server.stepping.owned_tasks import OwnedTasks
-from kraft.system import children
+from kraft.system import children, modes
 from kraft.system.child_exit import watch_exit
 from kraft.system.extras import how_to_get
 from kraft.system.passed_sockets import ChildConnector
@@ -95,7 +95,11 @@ class Supervisor:
     async def _run_child(self, follows_crash: bool) -> str | None:
         """Returns None when no table is left, or else the way in which the child has ended."""
         settings = messages.ChildSettings(
-            self._broker.context.node_id, os.getpid(), self._log_format, follows_crash
+            self._broker.context.node_id,
+            os.getpid(),
+            self._log_format,
+            follows_crash,
+            modes.is_shared_with_group(),
         )
         # The node's own variables may hold the cluster's secret.
         environment = {

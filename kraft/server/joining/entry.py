@@ -134,10 +134,7 @@ def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> It
         )
     private = (Path(start.directory, MEMBERSHIP_FILE), layout.certificates / "ca.key", layout.key_store)
     if exposed := [str(each) for each in private if each.exists() and not has_mode(each, PRIVATE)]:
-        yield (
-            f"the secrets in {', '.join(exposed)} should have mode 600. Run chmod. On Kubernetes, also set "
-            "fsGroupChangePolicy: OnRootMismatch."
-        )
+        yield f"the secrets in {', '.join(exposed)} should have mode 600. Run chmod."
 
 
 def _check_secure_keys(start: Start, declared: Declaration, *, is_secure: bool) -> None:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from kafkawire.aliases import Buffer
 from kraft.server.object_store.store import StoredObject, check_name
 from kraft.server.object_store.threads import in_own_thread
-from kraft.system import files
+from kraft.system import files, modes
 from logstore.remote.extents import BucketError, MissingObjectError, StoreFullError, UnreadableObjectError
 from replication.backups.names import OWNERS
 
@@ -95,6 +95,8 @@ class DirectoryStore:
         descriptor, draft = tempfile.mkstemp(dir=unfinished)
         try:
             with open(descriptor, "wb") as file:
+                if modes.is_shared_with_group():  # the draft is private, and some volumes refuse a new mode
+                    files.set_mode(descriptor, files.PRIVATE)
                 file.write(data)
                 file.flush()
                 files.sync_file(descriptor)
@@ -120,7 +122,7 @@ class DirectoryStore:
         if folder != self._root:
             self._make(os.path.dirname(folder))
         with contextlib.suppress(FileExistsError):
-            os.mkdir(folder, 0o700)
+            os.mkdir(folder, modes.under_rule(0o700))
         with contextlib.suppress(PermissionError):  # the root's parent may be closed to readers
             _sync(os.path.dirname(folder))
         self._made.add(folder)

@@ -31,6 +31,7 @@ from kraft.server.takeover.logs import KafkaLog
 from kraft.server.takeover.model import TakeoverError
 from kraft.server.takeover.planning import Plan
 from kraft.system import files
+from kraft.system.modes import under_rule
 from logstore.checkpoints import (
     CLEANED_OFFSETS,
     HIGH_WATERMARKS,
@@ -172,7 +173,7 @@ def _write_controller_files(takeover: Takeover, draft: Path) -> None:
     identity = QuorumIdentity((), str(image.metadata_id))
     contents = QuorumContents(Vote(term, None), identity, snapshot, list(entries))
     replace_files(LocalStorage(), str(draft), contents)
-    (draft / PLAN_FILE).touch(0o600)  # the plan has passwords and SCRAM keys
+    (draft / PLAN_FILE).touch(under_rule(files.PRIVATE))  # the plan has passwords and SCRAM keys
     (draft / PLAN_FILE).write_bytes(msgspec.msgpack.encode(takeover.plan))
 
 

@@ -122,7 +122,7 @@ def lock_out_kafka(directory: Path, *, create: bool) -> None:
     path = directory / LOCK_FILE
     if create and not path.exists():
         descriptor = os.open(path, os.O_CREAT | os.O_RDONLY)
-        files.set_mode(descriptor, 0o666)  # Kafka must be able to write it, and may be another user
+        posix.os.fchmod(descriptor, 0o666)  # Kafka must be able to write it, and may be another user
         os.close(descriptor)
     try:
         descriptor = os.open(path, os.O_RDONLY)

@@ -117,7 +117,9 @@ def _link_segment(segment: KafkaSegment, folder: Path) -> None:
     source = segment.path
     target = folder / segment.path.name
     if not try_link(source, target):
-        shutil.copy2(source, target)
+        shutil.copyfile(source, target)
+        status = source.stat()
+        os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))  # retention may judge by this time
     if all(is_closed_index(source.with_suffix(suffix), size) for suffix, size in _ENTRY_SIZES.items()):
         for suffix in _ENTRY_SIZES:
             shutil.copyfile(source.with_suffix(suffix), target.with_suffix(suffix))
