@@ -22,6 +22,7 @@ from metadata.controller.partitions.former_isr import (
     brokers_of,
     former_members,
     last_copy,
+    needed_copies,
     with_copies,
 )
 from metadata.image import PartitionImage
@@ -155,9 +156,11 @@ class BestCopies:
         has_last_copy = any(each.broker_id in copies for each in partition.former_isr[:1])
         are_all_shortened = has_last_copy and not partition.unclean_elr
         may_lack_records = are_all_shortened or logs[_winner(partition, logs)].is_older_copy
+        needed = {member.broker_id for member in needed_copies(partition.former_isr, partition.unclean_elr)}
+        needed.update(partition.unclean_elr)
         if any(
-            is_alive(each) or each in partition.unclean_elr or (may_lack_records and each in copies)
-            for each in silent
+            is_alive(broker_id) or broker_id in needed or (may_lack_records and broker_id in copies)
+            for broker_id in silent
         ):
             return waited < timeout
         return any(each in copies for each in silent) and waited < min(timeout, BRIEF_WAIT)

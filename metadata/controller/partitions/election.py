@@ -29,6 +29,7 @@ from msgspec.structs import replace
 
 from metadata.controller.decision import TopicRules
 from metadata.controller.partitions.former_isr import (
+    LOST,
     Brokers,
     former_isr,
     last_copy,
@@ -177,7 +178,11 @@ def _without_missing(state: _State, brokers: Brokers) -> _State:
     """An operator has accepted the loss of the missing copies, so no later election waits for them."""
     missing = {member.broker_id for member in state.former if brokers.miss(member)}
     unclean_elr = tuple(replica for replica in state.unclean_elr if replica not in missing)
-    return state._replace(unclean_elr=unclean_elr)
+    former = tuple(
+        FormerMember(member.broker_id, LOST) if member.broker_id in missing else member
+        for member in state.former
+    )
+    return state._replace(unclean_elr=unclean_elr, former=former)
 
 
 def _elect(

@@ -73,9 +73,14 @@ def needed_copies(members: Sequence[FormerMember], unclean_elr: Sequence[int]) -
     These are the best-ranked copy, and each copy that was complete when its broker stopped. For example,
     brokers 1 and 2 are in sync. Broker 1 stops and returns without its disk, and broker 2 loses the end of
     its log with its power. Broker 2 ranks first, but only the disk of broker 1 has all records.
+
+    The member that left the ISR last but one is needed too, even if a minimum of 1 has let the partition go
+    on without it. The last member syncs its log when it learns that it is alone, but may have lost its power
+    before that.
     """
     copies = [member for member in members if member.log_dirs != LOST]
-    return [member for member in copies if member is copies[0] or member.broker_id in unclean_elr]
+    latest = (*copies[:1], *members[:2])
+    return [member for member in copies if member in latest or member.broker_id in unclean_elr]
 
 
 def awaited_copies(partition: PartitionImage, brokers: Brokers) -> list[int]:

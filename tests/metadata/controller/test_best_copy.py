@@ -116,18 +116,32 @@ def test_a_shortened_log_waits_for_an_intact_log_and_beats_only_a_shorter_one(cl
 
 def test_a_stale_replica_that_is_down_is_awaited_briefly_also_across_a_failover(cluster):
     all_die(cluster, 1)
-    start(cluster, 3)
+    start(cluster, 2, 3)
+    report(cluster, 2, "00")
     assert report(cluster, 3, "00", waited=BRIEF_WAIT - 1) == NO_LEADER
     cluster.take_over()
+    report(cluster, 2, "00")
     assert report(cluster, 3, "00", waited=BRIEF_WAIT) == 3
+
+
+def test_the_last_but_one_member_is_awaited_because_the_last_may_never_have_synced(cluster):
+    """Broker 2 has lost its power, but is still in the ISR when broker 1 stops."""
+    cluster.has_equal_logs = False
+    cluster.create("t", (1, 2))
+    cluster.fence(1)
+    start(cluster, 2)
+    assert report(cluster, 2, "0", waited=TIMEOUT - 1) == NO_LEADER
+    cluster.register(1)
+    assert report(cluster, 1, "000") == 1
 
 
 @pytest.mark.parametrize("reason", ["starting", "eligible", "older copy"])
 def test_a_replica_that_may_well_have_the_best_log_is_awaited_until_the_timeout(cluster, reason):
-    all_die(cluster, 2 if reason == "eligible" else 1)
+    all_die(cluster, 3 if reason == "eligible" else 1)
     if reason == "eligible":
-        start(cluster, 2)  # and dies again
-    start(cluster, 3, *[2] * (reason == "starting"))
+        start(cluster, 1)  # and dies again
+    start(cluster, 2, 3, *[1] * (reason == "starting"))
+    report(cluster, 2, "00")  # it is awaited in any case
     is_older_copy = reason == "older copy"
     assert report(cluster, 3, "00", waited=TIMEOUT - 1, is_older_copy=is_older_copy) == NO_LEADER
     assert report(cluster, 3, "00", waited=TIMEOUT, is_older_copy=is_older_copy) == 3

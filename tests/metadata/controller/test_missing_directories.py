@@ -98,10 +98,20 @@ def test_a_crashed_replica_does_not_stand_in_for_a_complete_copy(cluster, unmoun
 def test_the_missing_disk_of_a_stale_replica_is_not_awaited(cluster):
     cluster.create("t", (1, 2, 3), min_insync_replicas="1")
     cluster.fence(1, 2, 3)
-    boot_with_disk(cluster, 1)
-    boot_without_disk(cluster, 2)
+    boot_without_disk(cluster, 1)
+    boot_with_disk(cluster, 2)
     boot_with_disk(cluster, 3)
     assert cluster.partition().leader == 3
+
+
+def test_the_disk_of_the_last_but_one_member_is_awaited_when_the_last_has_crashed(cluster):
+    cluster.create("t", (2, 3))
+    cluster.fence(2, 3)
+    boot_without_disk(cluster, 2)
+    boot_with_disk(cluster, 3)
+    assert cluster.partition().leader == NO_LEADER
+    boot_with_disk(cluster, 2)
+    assert cluster.partition().has_leader
 
 
 def test_the_next_copy_is_awaited_when_the_last_is_lost(cluster):
