@@ -88,7 +88,7 @@ def sim(
     if special and (LAYERS[layer].history_class is None or histories != 1):
         raise typer.BadParameter(
             "--trace, --shrink, --without and --length are for one history "
-            "of the layers bucket, cluster, damage, mirrors, replication and soak"
+            "of the layers bucket, cluster, damage, defaults, mirrors, replication and soak"
         )
     if trace:
         raise typer.Exit(_trace(console, layer, plan))

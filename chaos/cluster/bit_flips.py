@@ -174,13 +174,3 @@ class BitFlips(Faults):
             victim, cleanly=rng.random() < 0.5, then=partial(self._after, CONTROLLER_DOWN, damage)
         )
         return str(victim.node_id)
-
-    def _others_have_all_metadata(self, victim: Machine) -> bool:
-        """Whether one of two other controllers is active, and neither is behind."""
-        processes = [each.process for each in self._controllers() if each is not victim]
-        services = [each.member.service for each in processes if each and each.member]
-        return (
-            len(services) == 2
-            and any(each.active for each in services)
-            and all(each.image.offset == self._image().offset for each in services)
-        )

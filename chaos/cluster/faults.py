@@ -223,6 +223,16 @@ class Faults:
     def _controllers(self) -> list[Machine]:
         return [each for each in self._machines.values() if each.process and each.is_controller]
 
+    def _others_have_all_metadata(self, victim: Machine) -> bool:
+        """Whether one of two other controllers is active, and neither is behind."""
+        processes = [each.process for each in self._controllers() if each is not victim]
+        services = [each.member.service for each in processes if each and each.member]
+        return (
+            len(services) == 2
+            and any(each.active for each in services)
+            and all(each.image.offset == self._image().offset for each in services)
+        )
+
     def _kill(self) -> str | None:
         up = self._brokers()
         if not up or self._loss_budget.is_spent():

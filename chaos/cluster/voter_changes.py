@@ -77,7 +77,7 @@ class VoterChanges(BitFlips):
         )
 
     def _others_have_all_metadata(self, victim: Machine) -> bool:
-        """See `BitFlips`, which counts on three static voters."""
+        """See `Faults`, which counts on three static voters."""
         return KIND not in self._rates.every and super()._others_have_all_metadata(victim)
 
     def _change_voters(self) -> str | None:

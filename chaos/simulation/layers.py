@@ -17,6 +17,8 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.queue_mutants import MUTANTS as QUEUE_MUTANTS
 from chaos.damage import history as damage
 from chaos.damage.mutants import MUTANTS as DAMAGE_MUTANTS
+from chaos.defaults import history as defaults
+from chaos.defaults.mutants import MUTANTS as DEFAULTS_MUTANTS
 from chaos.disks import history as disks
 from chaos.disks.mutants import MUTANTS as DISK_MUTANTS
 from chaos.losses import history as losses
@@ -91,6 +93,13 @@ LAYERS: Mapping[str, Layer] = {
         DAMAGE_MUTANTS,
         heavy=True,
         history_class=damage.history_of,
+    ),
+    "defaults": Layer(
+        "one to three nodes with nothing set, of which one loses its power or its disk",
+        defaults.run_history,
+        DEFAULTS_MUTANTS,
+        heavy=True,
+        history_class=defaults.DefaultsHistory,
     ),
     "losses": Layer(
         "the SDK's workers on a queue that loses records, its state or its cluster",

@@ -15,6 +15,7 @@ WITHIN = {
     "bucket": 40,
     "cluster": 150,
     "damage": 100,
+    "defaults": 60,
     "disks": 20,
     "losses": 50,
     "mirrors": 50,
@@ -77,6 +78,9 @@ FIRST_SEEDS = {
     "snapshot-without-hold": 7,
     "earlier-leadership-counts": 32,
     "old-term-commits": 4,
+    "minimum-of-one-by-default": 5,
+    "stale-log-replaces-missing-disk": 6,
+    "last-but-one-not-awaited": 4,
 }
 """Seeds that have exposed a bug, as `kraft chaos mutants` prints them. Other searches begin at 0.
 

@@ -28,6 +28,7 @@ COUNTS = {
     "bucket": Counts(1, 14, 66, 5),
     "cluster": Counts(3, 75, 425, 15),
     "damage": Counts(1, 20, 80, 10),
+    "defaults": Counts(1, 25, 125, 15),
     "disks": Counts(1, 9, 51, 15),
     "losses": Counts(2, 9, 51, 15),
     "mirrors": Counts(1, 9, 51, 10),

@@ -168,6 +168,11 @@ class Machine:
     def is_controller(self) -> bool:
         return self.node_id in self.site.controllers
 
+    @property
+    def newest_directory_id(self) -> uuid.UUID:
+        """The id of `LOG_DIR` on the machine's newest disk."""
+        return uuid.UUID(int=self.node_id << 64 | self.disks)
+
     def storage_for_process(self, make_room: MakeRoom) -> Storage:
         """The disk as a new process uses it. Faults and checks use `storage` itself."""
         if not self.site.has_windows_rules:
@@ -200,6 +205,21 @@ class Machine:
         self.storage.make_directory(LOG_DIR)
         self.disks += 1
 
+    def unmount_disk(self) -> SimulatedDisk:
+        """Take away the disk of a dead process, and return it. The next process finds an empty directory."""
+        disk = self.disk
+        storage = self.site.storage_class(self.rng)
+        storage.make_directory(LOG_DIR)
+        self.mount_disk(SimulatedDisk(self.site.simulator, self.rng, storage, disk.conditions))
+        self.disks += 1
+        return disk
+
+    def mount_disk(self, disk: SimulatedDisk) -> None:
+        """Give the next process this disk in place of the present one."""
+        assert self.process is None
+        self.disk = disk
+        self.storage = disk.storage
+
     def replace_log_dir(self, directory: str) -> None:
         """Replace one of several disks of a dead process."""
         assert self.process is None
@@ -218,7 +238,7 @@ class Machine:
                 write_meta_properties(self.storage, directory, meta)
         if not self.storage.exists(f"{LOG_DIR}/{META_PROPERTIES}"):
             self.storage.make_directory(LOG_DIR)
-            directory_id = id_text(uuid.UUID(int=self.node_id << 64 | self.disks).bytes)
+            directory_id = id_text(self.newest_directory_id.bytes)
             write_meta_properties(
                 self.storage, LOG_DIR, MetaProperties(self.node_id, self.site.cluster_id, directory_id)
             )
