@@ -54,7 +54,8 @@ def run_format(options: FormatOptions, mode: ChangeMode) -> int:
         if mode.is_preview:
             is_formatted = _formatted(config, ignore_formatted=options.ignore_formatted)
             lines = [
-                f"would {'skip' if skipped else 'format'} {each}" for each, skipped in is_formatted.items()
+                f"would {'skip' if skipped else 'format'} {directory}"
+                for directory, skipped in is_formatted.items()
             ]
         else:
             lines = format_directories(config, users, ignore_formatted=options.ignore_formatted)
@@ -71,7 +72,7 @@ def run_format(options: FormatOptions, mode: ChangeMode) -> int:
 def format_directories(config: NodeConfig, users: list[InitialUser], *, ignore_formatted: bool) -> list[str]:
     """Format the directories; returns the lines to print. Raises FormatError, ValueError, OSError."""
     if any(map(has_kafka_logs, directories_of(config))):
-        return [f"skipped {each}" for each in _formatted(config, ignore_formatted=ignore_formatted)]
+        return [f"skipped {directory}" for directory in _formatted(config, ignore_formatted=ignore_formatted)]
     with locked_directories(directories_of(config)):
         return _format(config, users, ignore_formatted=ignore_formatted)
 
@@ -81,10 +82,14 @@ def _formatted(config: NodeConfig, *, ignore_formatted: bool) -> dict[str, bool]
 
     Beside the logs of Apache Kafka, nothing is formatted.
     """
-    is_formatted = {each: Path(each, META_PROPERTIES).exists() for each in directories_of(config)}
+    is_formatted = {
+        directory: Path(directory, META_PROPERTIES).exists() for directory in directories_of(config)
+    }
     if not all(is_formatted.values()):
         refuse_kafka_data(is_formatted)
-    if not ignore_formatted and (formatted := [each for each in is_formatted if is_formatted[each]]):
+    if not ignore_formatted and (
+        formatted := [directory for directory in is_formatted if is_formatted[directory]]
+    ):
         raise FormatError(
             f"{formatted[0]}: is already formatted. Pass --ignore-formatted to skip such directories. "
             "`kraft users set` adds users to a running cluster."
@@ -104,10 +109,10 @@ def _format(config: NodeConfig, users: list[InitialUser], *, ignore_formatted: b
         notes = [f"added {user.name} with {user.mechanism}" for user in users]
     cluster_id = claim_directories(LocalStorage(), config).cluster_id
     return [
-        f"skipped {each}"
+        f"skipped {directory}"
         if skipped
-        else f"formatted {each} for node {config.node_id} of cluster {cluster_id}"
-        for each, skipped in is_formatted.items()
+        else f"formatted {directory} for node {config.node_id} of cluster {cluster_id}"
+        for directory, skipped in is_formatted.items()
     ] + notes
 
 
@@ -147,7 +152,7 @@ def _entries(options: FormatOptions) -> Iterator[tuple[str, str]]:
             raise ConfigError(f"cannot read {name}: {error}. Save it as UTF-8.") from None
     else:
         text = read_text(name)
-    lines = enumerate((each.strip() for each in re.split(r"\r\n?|\n", text)), 1)
+    lines = enumerate((line.strip() for line in re.split(r"\r\n?|\n", text)), 1)
     entries = [(f"{name}:{number}", line) for number, line in lines if line and not line.startswith("#")]
     if not entries:
         raise ConfigError(f"{name}: has no user. Write lines like {_FORM}.")

@@ -79,7 +79,7 @@ def _read_own(directory: str) -> Voter:
 def _recover(config: NodeConfig, own: Voter, *, execute: bool) -> list[str]:
     storage = open_storage(make_room=None)
     directory = config.metadata_dir
-    configured = {each.node_id: (each.address.host, each.address.port) for each in config.cluster.voters}
+    configured = {voter.node_id: (voter.address.host, voter.address.port) for voter in config.cluster.voters}
     plan = plan_recovery(storage, directory, own, configured)
     with ThreadPoolExecutor() as threads:
         answers = list(threads.map(_answers, plan.dropped))
@@ -114,7 +114,7 @@ def _answers(voter: Voter) -> bool:
 
 def _describe(plan: RecoveryPlan, directory: str, running: list[int]) -> list[str]:
     written = max(
-        (each.stat().st_mtime for each in Path(directory, LOG_DIRECTORY).glob(f"*{LOG}")), default=0
+        (file.stat().st_mtime for file in Path(directory, LOG_DIRECTORY).glob(f"*{LOG}")), default=0
     )
     when = datetime.fromtimestamp(written, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
     lines = [

@@ -310,7 +310,10 @@ class Replicas:
         has_new_bucket = old.bucket.url != image.bucket.url
         if changes.broker_configs or has_new_level or has_new_bucket:
             self._due.reconfigure_all(self._by_key)
-        moved = (self._by_key.get((each.topic_id.bytes, each.partition)) for each in changes.rethrottled)
+        moved = (
+            self._by_key.get((partition.topic_id.bytes, partition.partition))
+            for partition in changes.rethrottled
+        )
         for partition in (*self._of_topics(changes.topic_configs), *filter(None, moved)):
             self._due.want(partition.key, self._urgency(partition)).configs = True
         for change in (*changes.lead, *changes.follow):

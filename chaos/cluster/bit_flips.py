@@ -131,7 +131,7 @@ class BitFlips(Faults):
         rng = self._rng
         if last is None:
             return None
-        others = [each for each in self._brokers() if each is not last]
+        others = [machine for machine in self._brokers() if machine is not last]
         rng.shuffle(others)
 
         def start_all() -> None:
@@ -149,7 +149,7 @@ class BitFlips(Faults):
                 self._keep_down(others[number], cleanly=number > 0 and rng.random() < 0.5, then=following)
 
         stop(0)
-        return f"{[each.node_id for each in others]} then {last.node_id}"
+        return f"{[machine.node_id for machine in others]} then {last.node_id}"
 
     # -- controllers ------------------------------------------------------------------------------
 

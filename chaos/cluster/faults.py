@@ -218,10 +218,12 @@ class Faults:
             machine.start()
 
     def _brokers(self) -> list[Machine]:
-        return [each for each in self._machines.values() if each.process and not each.is_controller]
+        return [
+            machine for machine in self._machines.values() if machine.process and not machine.is_controller
+        ]
 
     def _controllers(self) -> list[Machine]:
-        return [each for each in self._machines.values() if each.process and each.is_controller]
+        return [machine for machine in self._machines.values() if machine.process and machine.is_controller]
 
     def _others_have_all_metadata(self, victim: Machine) -> bool:
         """Whether one of two other controllers is active, and neither is behind."""
@@ -371,17 +373,21 @@ class Faults:
     def _partial_disconnect(self) -> str:
         """Disconnect some links of a node, in any direction."""
         node = self._rng.choice(list(self._machines))
-        others = [each for each in self._everybody() if each != node]
-        peers = [each for each in others if self._rng.random() < 0.5]
+        others = [other for other in self._everybody() if other != node]
+        peers = [other for other in others if self._rng.random() < 0.5]
         return self._disconnect_for_a_while(
-            [direction for each in peers for direction in ((node, each), (each, node))]
+            [direction for other in peers for direction in ((node, other), (other, node))]
         )
 
     def _disconnect_partly(self, *disconnects: Disconnect) -> str:
         disconnect = self._rng.choice(disconnects)
         machines = self._machines.values()
         victim = self._rng.choice(
-            [each for each in machines if disconnect in CONTROLLER_DISCONNECTS or not each.is_controller]
+            [
+                machine
+                for machine in machines
+                if disconnect in CONTROLLER_DISCONNECTS or not machine.is_controller
+            ]
         )
         seconds = self._rng.uniform(*LONG_DISCONNECT)
         heal = disconnect_node(self._streams, machines, victim.node_id, disconnect)
@@ -400,7 +406,7 @@ class Faults:
         if partition is None or len(partition.isr) < 2:
             return None
         leader = partition.leader
-        follower = self._rng.choice([each for each in partition.isr if each != leader])
+        follower = self._rng.choice([broker_id for broker_id in partition.isr if broker_id != leader])
         seconds = self._shape.lag + self._rng.uniform(0.5, 1.5)
         for direction in ((leader, follower), (follower, leader)):
             self._streams.disconnect(*direction)
@@ -434,9 +440,11 @@ class Faults:
         """Isolate a node completely, or only from the other nodes so that clients still trust it."""
         node = self._rng.choice(list(self._machines))
         whole = self._rng.random() < 0.5
-        others = [each for each in (self._everybody() if whole else sorted(self._machines)) if each != node]
+        others = [
+            other for other in (self._everybody() if whole else sorted(self._machines)) if other != node
+        ]
         return self._disconnect_for_a_while(
-            [direction for each in others for direction in ((node, each), (each, node))]
+            [direction for other in others for direction in ((node, other), (other, node))]
         )
 
     def _delay(self) -> str:
@@ -564,12 +572,12 @@ class Faults:
         if topic is None:
             return None
         leader = topic.partitions[partition_of(key, len(topic.partitions))].leader
-        return next((each for each in self._brokers() if each.node_id == leader), None)
+        return next((machine for machine in self._brokers() if machine.node_id == leader), None)
 
     def _leaders_of(self, name: str) -> list[Machine]:
         topic = self._image().topics.get(name)
         leaders = {partition.leader for partition in topic.partitions} if topic is not None else set()
-        return [each for each in self._brokers() if each.node_id in leaders]
+        return [machine for machine in self._brokers() if machine.node_id in leaders]
 
     def _kill_coordinators(self) -> str | None:
         """Kill all group coordinators at once."""

@@ -46,15 +46,15 @@ class VoterChanges(BitFlips):
         if leader is None or self._is_busy():
             return ["no controller is active and idle"]
         voters = leader.driver.voters.ids
-        found = [f"removed controller {each} is a voter again" for each in voters if each in self._removed]
+        found = [f"removed controller {voter} is a voter again" for voter in voters if voter in self._removed]
         if KRAFT_VERSION in self._image().features and not self._is_settled(leader):
             found.append(f"the voters {voters} are not settled")
         return found
 
     def _leader(self) -> QuorumMember | None:
-        members = (each.process.member for each in self._controllers() if each.process)
-        active = [each for each in members if each and each.service.active]
-        return max(active, key=lambda each: each.driver.term, default=None)
+        members = (machine.process.member for machine in self._controllers() if machine.process)
+        active = [member for member in members if member and member.service.active]
+        return max(active, key=lambda member: member.driver.term, default=None)
 
     def _member(self, node_id: int) -> QuorumMember | None:
         process = self._machines[node_id].process
@@ -73,7 +73,9 @@ class VoterChanges(BitFlips):
         return (
             voters.is_dynamic
             and (self._damaged is None or self._damaged.node_id in voters.ids)
-            and all(each and each.is_voter and each.driver.committed_voters == voters for each in members)
+            and all(
+                member and member.is_voter and member.driver.committed_voters == voters for member in members
+            )
         )
 
     def _others_have_all_metadata(self, victim: Machine) -> bool:
@@ -94,7 +96,9 @@ class VoterChanges(BitFlips):
         self._damaged = None
         voters = leader.driver.voters.ids
         others = [
-            each for each in self._machines.values() if each.is_controller and each.node_id not in voters
+            machine
+            for machine in self._machines.values()
+            if machine.is_controller and machine.node_id not in voters
         ]
         if is_settled and len(voters) >= 3 and not self._kept_down and rng.random() < 0.4:
             return self._lose_disk(self._machines[rng.choice(voters)])
@@ -169,6 +173,6 @@ class VoterChanges(BitFlips):
         return f"disk of {victim.node_id}"
 
     def _can_spare(self, leader: QuorumMember, victim: Machine) -> bool:
-        others = [self._member(each) for each in leader.driver.voters.ids if each != victim.node_id]
+        others = [self._member(voter) for voter in leader.driver.voters.ids if voter != victim.node_id]
         last_index = leader.driver.log.last_index
-        return all(each and each.driver.committed_index == last_index for each in others)
+        return all(member and member.driver.committed_index == last_index for member in others)

@@ -62,7 +62,7 @@ def _reporting(flags: NodeFlags, run: Callable[[Start, Sequence[Path]], int]) ->
     try:
         start = _start_of(flags)
         with explaining_failures():
-            return run(start, [Path(each) for each in named_directories(start.given, os.environ)])
+            return run(start, [Path(directory) for directory in named_directories(start.given, os.environ)])
     except ConfigError as error:
         return report_mistakes(error)
     except (FormatError, TakeoverError) as error:
@@ -91,7 +91,7 @@ def _check(start: Start, directories: Sequence[Path]) -> int:
 
 
 def _taken_over(directories: Sequence[Path]) -> list[Path]:
-    return [each for each in directories if is_taken_over(str(each))]
+    return [directory for directory in directories if is_taken_over(str(directory))]
 
 
 def _require_takeover(directories: Sequence[Path]) -> None:
@@ -104,19 +104,32 @@ def _require_takeover(directories: Sequence[Path]) -> None:
 def _release(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
     _require_takeover(directories)
     terminal = current_terminal()
-    records = {each: record for each in directories if (record := read_record(each / OWN_FOLDER))}
+    records = {
+        directory: record for directory in directories if (record := read_record(directory / OWN_FOLDER))
+    }
     if not records:
         terminal.show(["Kafka's files are already released."])
         return 0
-    changed = [each for each, record in records.items() if way_back.has_kafka_run(each, record)]
-    for each in changed:
-        list(way_back.grown_segments(each, records[each]))  # refuses before any change
-    lines = [f"Kafka's files in {each}: {format_size(size_of_segments(each))} of records" for each in records]
-    lines += [f"Kafka has run on {each} since the takeover. What it has written is lost." for each in changed]
+    changed = [
+        directory for directory, record in records.items() if way_back.has_kafka_run(directory, record)
+    ]
+    for directory in changed:
+        list(way_back.grown_segments(directory, records[directory]))  # refuses before any change
+    lines = [
+        f"Kafka's files in {directory}: {format_size(size_of_segments(directory))} of records"
+        for directory in records
+    ]
+    lines += [
+        f"Kafka has run on {directory} since the takeover. What it has written is lost."
+        for directory in changed
+    ]
     terminal.show([*lines, *release_lines(only_copies(directories, records.values(), of_kafka=True))])
     if (status := _status_without_change(mode, "remove Kafka's files for good")) is not None:
         return status
-    with exclusively(list(records)), locked_directories([f"{each}/{OWN_FOLDER}" for each in changed]):
+    with (
+        exclusively(list(records)),
+        locked_directories([f"{directory}/{OWN_FOLDER}" for directory in changed]),
+    ):
         finish_renames(directories)
         for directory in directories:
             if (record := read_record(directory / OWN_FOLDER)) is not None:
@@ -129,13 +142,13 @@ def _discard(mode: ChangeMode, _: Start, directories: Sequence[Path]) -> int:
     _require_takeover(directories)
     terminal = current_terminal()
     taken = _taken_over(directories)
-    own = [f"{each}/{OWN_FOLDER}" for each in taken]
+    own = [f"{directory}/{OWN_FOLDER}" for directory in taken]
     with contextlib.nullcontext() if mode.is_preview else exclusively(taken):
-        records = {each: read_record(each / OWN_FOLDER) for each in taken}
+        records = {directory: read_record(directory / OWN_FOLDER) for directory in taken}
         for directory, record in records.items():
             way_back.check_may_discard(directory, record)
         lost = only_copies(directories, filter(None, records.values()), of_kafka=False)
-        terminal.show([*(f"This node's files: {each}" for each in own), *discard_lines(lost)])
+        terminal.show([*(f"This node's files: {folder}" for folder in own), *discard_lines(lost)])
         if (status := _status_without_change(mode, "remove this node's files for good")) is not None:
             return status
         with locked_directories(own):

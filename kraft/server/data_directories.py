@@ -67,8 +67,8 @@ class DirectoryIds(msgspec.Struct, frozen=True):
     def uuids(self, directories: Sequence[str]) -> tuple[uuid.UUID, ...]:
         """The ids of these directories as UUIDs; zero for an unusable directory."""
         return tuple(
-            uuid.UUID(int=0) if each in self.unusable else _uuid(self.directory_ids[each])
-            for each in directories
+            uuid.UUID(int=0) if directory in self.unusable else _uuid(self.directory_ids[directory])
+            for directory in directories
         )
 
 
@@ -81,7 +81,7 @@ def directories_of(config: NodeConfig) -> tuple[str, ...]:
 def spare_directories(config: NodeConfig) -> tuple[str, ...]:
     """The log directories that a node can do without: all that do not hold the metadata log."""
     vital = os.path.realpath(config.metadata_dir)
-    return tuple(each for each in config.log_dirs if os.path.realpath(each) != vital)
+    return tuple(directory for directory in config.log_dirs if os.path.realpath(directory) != vital)
 
 
 @contextmanager
@@ -119,7 +119,7 @@ def claim_directories(
             if directory not in ids:
                 with _unless_spare(directory, spare if may_go_offline else (), failures):
                     ids[directory] = _format(storage, directory, cluster_id, config.node_id)
-    if failures and not (may_go_offline and any(each in ids for each in config.log_dirs)):
+    if failures and not (may_go_offline and any(directory in ids for directory in config.log_dirs)):
         raise next(iter(failures.values()))
     unusable = {directory: str(error) for directory, error in failures.items()}
     has_level = any(meta and meta.level for meta in found.values())
@@ -132,8 +132,8 @@ def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> N
     A configured node with TLS may have the `SECURE_MARKS` as files of its own. So without `SECURE_FILE`, TLS
     is enough, except for a member's first start.
     """
-    marks = (f"{config.metadata_dir}/{each}" for each in SECURE_MARKS)
-    uses_tls = not is_first_start and any(each.uses_tls for each in config.network.protocols.values())
+    marks = (f"{config.metadata_dir}/{mark}" for mark in SECURE_MARKS)
+    uses_tls = not is_first_start and any(protocol.uses_tls for protocol in config.network.protocols.values())
     # A plain node beside a membership goes on after an `--init --secure` that has never served.
     if config.needs_login or os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}"):
         return
@@ -156,9 +156,9 @@ def keep_private(directory: str, prefix: str) -> None:
     A folder that only its group may enter stays so.
     """
     with suppress(OSError), os.scandir(directory) as entries:  # only the owner may change a mode
-        for each in entries:
-            if each.name.startswith(prefix) and each.is_dir() and each.stat().st_mode & 0o007:
-                os.chmod(each.path, modes.under_rule(0o700))
+        for entry in entries:
+            if entry.name.startswith(prefix) and entry.is_dir() and entry.stat().st_mode & 0o007:
+                os.chmod(entry.path, modes.under_rule(0o700))
 
 
 def bar_directories(storage: Storage, config: NodeConfig, reason: str) -> FormatError:
@@ -236,21 +236,23 @@ def initial_records(storage: Storage, config: NodeConfig) -> tuple[UserScramCred
         ) from None
     return tuple(
         UserScramCredentialRecord(
-            each.name,
-            ScramMechanism.of(each.mechanism),
-            each.salt,
-            each.stored_key,
-            each.server_key,
-            each.iterations,
+            user.name,
+            ScramMechanism.of(user.mechanism),
+            user.salt,
+            user.stored_key,
+            user.server_key,
+            user.iterations,
         )
-        for each in users
+        for user in users
     )
 
 
 @contextmanager
 def deriving_cluster_id(config: NodeConfig) -> Iterator[None]:
     """Derive the cluster id on a thread during this context, for `claim_directories` at a first start."""
-    is_formatted = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in directories_of(config))
+    is_formatted = any(
+        os.path.exists(f"{directory}/{META_PROPERTIES}") for directory in directories_of(config)
+    )
     with ThreadPoolExecutor(1) as thread:
         if config.cluster.cluster_id is None and not is_formatted:
             thread.submit(derived_cluster_id, config.cluster.seed)

@@ -198,7 +198,7 @@ class LogLoader:
                 self._storage.remove(f"{self._directory}/{name}")
         if missing is None and not (len(bases) > 1 and expected.was_short(bases[0])):
             return 0
-        return next((each.base_offset for each in self._segments[1:] if each.file.size()), bases[-1])
+        return next((segment.base_offset for segment in self._segments[1:] if segment.file.size()), bases[-1])
 
     def _open(self, base_offset: int) -> Segment:
         return Segment(
@@ -338,7 +338,7 @@ class LogLoader:
                     waiting.append((number, found))
                     continue
                 if waiting:
-                    has_hole = any(isinstance(each, Damage) for _, each in waiting)
+                    has_hole = any(isinstance(finding, Damage) for _, finding in waiting)
                     hides_epoch_start = has_hole and self._epochs.is_unexplained(found.start, epoch)
                     if hides_epoch_start or not self._config.keeps_entries:
                         return last

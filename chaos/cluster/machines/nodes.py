@@ -136,7 +136,11 @@ class Site:
     @property
     def founders(self) -> dict[int, Address]:
         """The value of `controller.quorum.voters`."""
-        return {each: Address(host(each), NODE_PORT) for each in self.controllers if each not in self.spares}
+        return {
+            controller: Address(host(controller), NODE_PORT)
+            for controller in self.controllers
+            if controller not in self.spares
+        }
 
 
 def host(machine: int) -> str:
@@ -456,7 +460,7 @@ class NodeProcess:
         voters = {} if self.node_id in site.spares or (site.spares and has_lost_quorum) else site.founders
         own = {"directory_id": directory_id, "host": self.machine.host, "port": NODE_PORT}
         quorum = QuorumConfig(self.node_id, tuple(voters), **own, **site.quorum)  # type: ignore[arg-type]
-        servers = [(host(each), NODE_PORT) for each in site.controllers]
+        servers = [(host(node_id), NODE_PORT) for node_id in site.controllers]
         entry = EntrySettings(servers, auto_join=self.node_id in site.spares[-1:])
         setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self, entry)
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)

@@ -65,15 +65,15 @@ def _format(options: argparse.Namespace) -> list[str]:
     if options.ignore_formatted and start.has_membership:
         return ["All of the log directories are already formatted."]
     config = build_config(start.given, start.process, start.machine)
-    if options.standalone and [each.node_id for each in config.cluster.voters] != [config.node_id]:
+    if options.standalone and [voter.node_id for voter in config.cluster.voters] != [config.node_id]:
         raise ConfigError(
             "--standalone: the settings name other controllers. Set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
         )
     if options.ignore_formatted and all(
-        os.path.exists(f"{each}/meta.properties") for each in directories_of(config)
+        os.path.exists(f"{directory}/meta.properties") for directory in directories_of(config)
     ):
         return ["All of the log directories are already formatted."]
-    users = [parse_credential(each) for each in options.add_scram]
+    users = [parse_credential(credential) for credential in options.add_scram]
     if not users:
         store_first_users(node, config)
     if options.initial_controllers:

@@ -139,7 +139,7 @@ class BrokerConfiguration:
     def current_budget(self, image: MetadataImage, name: str) -> int:
         """The current value of a dynamic key for memory. Its default follows the container's limit."""
         layers = self.layers(image)
-        is_given = any(name in each for each in (layers.static, layers.cluster, layers.broker))
+        is_given = any(name in layer for layer in (layers.static, layers.cluster, layers.broker))
         return self.current(image, name) if is_given else scaled(self.current(image, name))
 
     def current_value(self, image: MetadataImage, name: str) -> ConfigValue:
@@ -151,7 +151,7 @@ class BrokerConfiguration:
         layers = self.layers(image)
         hidden = {name: secret.reveal().decode() for name, secret in self._secrets.items()}
         sources = (layers.broker, layers.cluster, hidden, layers.static)
-        texts = {name: next((each[name] for each in sources if name in each), "") for name in STORE_KEYS}
+        texts = {name: next((layer[name] for layer in sources if name in layer), "") for name in STORE_KEYS}
         return {name: text.strip() for name, text in texts.items() if text.strip()}
 
     def awaits_restore(self, image: MetadataImage) -> bool:
@@ -231,7 +231,7 @@ class BrokerConfiguration:
         """The topic ids and indexes of the partitions that the autopilot moves."""
         moves = image.autopilot.moves
         if moves is not self._last_moving[0]:
-            self._last_moving = moves, frozenset((each.topic_id, each.partition) for each in moves)
+            self._last_moving = moves, frozenset((move.topic_id, move.partition) for move in moves)
         return self._last_moving[1]
 
     def _resolve(self, image: MetadataImage, topic: str) -> _Resolved:

@@ -133,7 +133,7 @@ def _warnings(start: Start, declared: Declaration, stored: MembershipFile) -> It
             f"authority. Give clients {layout.trust_store}, or see `kraft certificates rollover --help`."
         )
     private = (Path(start.directory, MEMBERSHIP_FILE), layout.certificates / "ca.key", layout.key_store)
-    if exposed := [str(each) for each in private if each.exists() and not has_mode(each, PRIVATE)]:
+    if exposed := [str(path) for path in private if path.exists() and not has_mode(path, PRIVATE)]:
         yield f"the secrets in {', '.join(exposed)} should have mode 600. Run chmod."
 
 

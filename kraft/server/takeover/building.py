@@ -64,7 +64,7 @@ class Takeover(msgspec.Struct, frozen=True):
 def exclusively(directories: Sequence[Path]) -> Iterator[None]:
     """Let any other takeover, release or discard wait. Creates missing directories. Raises OSError."""
     with contextlib.ExitStack() as stack:
-        for directory in sorted({each.resolve() for each in directories}):
+        for directory in sorted({directory.resolve() for directory in directories}):
             if not directory.is_dir():
                 directory.mkdir(parents=True, exist_ok=True)
             stack.enter_context(files.locked_folder(directory))
@@ -80,7 +80,7 @@ def remove_drafts(directories: Sequence[Path]) -> None:
 
 def build(takeover: Takeover) -> None:
     """Raises TakeoverError, OSError, StorageError. A failure before the first rename leaves nothing."""
-    paths = [each.path for each in takeover.directories]
+    paths = [directory.path for directory in takeover.directories]
     remove_drafts(paths)
     with contextlib.ExitStack() as undo:
         undo.callback(remove_drafts, paths)
@@ -96,8 +96,8 @@ def build(takeover: Takeover) -> None:
 
 def finish_renames(directories: Sequence[Path]) -> None:
     """Go on with a takeover that was killed between its renames. Raises TakeoverError, OSError."""
-    records = [read_record(each / OWN_FOLDER) for each in directories]
-    plans = {each.metadata_id for each in records if each is not None}
+    records = [read_record(directory / OWN_FOLDER) for directory in directories]
+    plans = {record.metadata_id for record in records if record is not None}
     for directory in directories:
         if not files.exists(directory / OWN_FOLDER):
             draft = read_record(directory / DRAFT_FOLDER)
@@ -128,7 +128,7 @@ def _build_draft(takeover: Takeover, directory: KafkaDirectory) -> None:
         FIRST_RELEASES[NEWEST_LEVEL],
     )
     write_meta_properties(LocalStorage(), str(draft), meta)
-    if config.is_broker and any(directory.path.samefile(each) for each in config.log_dirs):
+    if config.is_broker and any(directory.path.samefile(log_dir) for log_dir in config.log_dirs):
         _write_broker_files(takeover, directory, draft)
     if config.is_controller and directory.path.samefile(config.metadata_dir):
         _write_controller_files(takeover, draft)
@@ -143,7 +143,9 @@ def _write_broker_files(takeover: Takeover, directory: KafkaDirectory, draft: Pa
     offsets = {(log.topic, log.partition): _offsets_of(log, directory) for log in directory.logs}
     for name in (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS):
         # No power loss needs this sync: the whole draft is synced before it counts.
-        write_offsets(storage, str(draft), name, {key: each[name] for key, each in offsets.items()})
+        write_offsets(
+            storage, str(draft), name, {key: log_offsets[name] for key, log_offsets in offsets.items()}
+        )
     if directory.is_clean:
         broker = takeover.image.brokers.get(takeover.config.node_id)
         mark_clean_shutdown(storage, str(draft), -1 if broker is None else broker.epoch)

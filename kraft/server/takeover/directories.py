@@ -59,7 +59,7 @@ def read_identity(directory: Path) -> KafkaIdentity | None:
         text = path.read_text("latin-1")
     except FileNotFoundError, NotADirectoryError:
         return None
-    values = {key: each.text for key, each in parse_properties(text, str(path)).items()}
+    values = {key: setting.text for key, setting in parse_properties(text, str(path)).items()}
     node_id = values.get("node.id") or values.get("broker.id") or ""
     if values.get("version") not in ("0", "1") or not node_id.isdecimal():
         raise TakeoverError(f"{path}: has no node id, or an unknown version. Restore the file from a backup.")
@@ -139,12 +139,12 @@ def lock_out_kafka(directory: Path, *, create: bool) -> None:
 
 def nearest_existing(path: Path) -> Path:
     """The path, or the folder in which it would be created."""
-    return next(each for each in (path, *path.absolute().parents) if os.path.exists(each))
+    return next(folder for folder in (path, *path.absolute().parents) if os.path.exists(folder))
 
 
 def check_permissions(directory: KafkaDirectory) -> None:
     """Raise TakeoverError unless this user may create a folder, and link and open each segment."""
-    segments = (each.path for log in directory.logs for each in log.segments)
+    segments = (segment.path for log in directory.logs for segment in log.segments)
     for path in (nearest_existing(directory.path), *segments):
         if not os.access(path, os.R_OK | os.W_OK) and files.exists(path):  # a running Kafka deletes segments
             raise _no_permission(path)

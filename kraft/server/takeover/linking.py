@@ -59,7 +59,9 @@ def needed_space(log: KafkaLog) -> int:
     """The bytes that the node's log needs beside the links, at most."""
     blocks = _BLOCKS_PER_LOG + _BLOCKS_PER_SEGMENT * len(log.segments)
     return (
-        log.small_size + blocks * BLOCK + sum(each.whole_size for each in log.segments if not each.is_whole)
+        log.small_size
+        + blocks * BLOCK
+        + sum(segment.whole_size for segment in log.segments if not segment.is_whole)
     )
 
 
@@ -84,7 +86,9 @@ def link_log(log: KafkaLog, topic_id: UUID, folder: Path, *, fills_gaps: bool) -
     for offset, data in _producer_snapshots(log):
         _file(folder, offset, PRODUCER_SNAPSHOT).write_bytes(data)
     if log.epochs is not None:
-        with_records = [each for each in log.epochs if each.start_offset < max(log.end, log.recovery_point)]
+        with_records = [
+            entry for entry in log.epochs if entry.start_offset < max(log.end, log.recovery_point)
+        ]
         (folder / LEADER_EPOCHS).write_text(epochs_text(with_records, with_checksum=True), "ascii")
     if log.cleaned_to:  # Kafka does not tell how far it has removed tombstones
         _file(folder, log.cleaned_to, PURGED).touch()
@@ -138,8 +142,8 @@ def _copy_aborted(source: Path, target: Path) -> None:
 
 
 def _fill(log: KafkaLog, gap: range, folder: Path) -> None:
-    earlier = [each for each in log.segments if each.base <= gap.start]
-    last = next((each.last for each in reversed(earlier) if each.last), None)
+    earlier = [segment for segment in log.segments if segment.base <= gap.start]
+    last = next((segment.last for segment in reversed(earlier) if segment.last), None)
     epochs = EpochCache(log.epochs or ())
     modified = earlier[-1].modified_ms / 1000
     for base in gap[:: MAX_SPAN - 1]:

@@ -94,7 +94,7 @@ class BestCopies:
     ) -> list[MetadataRecord]:
         """Elect leaders for those partitions of a heartbeat whose wait is over."""
         records: list[PartitionChangeRecord] = []
-        for topic_id, number in dict.fromkeys(each[:2] for each in command.log_ends[:ITEMS_PER_STEP]):
+        for topic_id, number in dict.fromkeys(log_end[:2] for log_end in command.log_ends[:ITEMS_PER_STEP]):
             topic = view.image.topics.by_id.get(topic_id)
             partition = None if topic is None else topic.partition(number)
             if topic is None or partition is None or partition.has_leader:
@@ -141,11 +141,13 @@ class BestCopies:
         brokers = _brokers(view, partition)
         copies = with_copies(partition.former_isr, partition.replicas, brokers)
         silent = [
-            each
-            for each in partition.replicas
-            if each not in logs and each in brokers.registered and each not in partition.offline
+            broker_id
+            for broker_id in partition.replicas
+            if broker_id not in logs
+            and broker_id in brokers.registered
+            and broker_id not in partition.offline
         ]
-        waited = max(each.end.waited for each in logs.values())
+        waited = max(log.end.waited for log in logs.values())
         timeout = view.config.unclean_recovery_timeout
         if rules.unclean:
             is_lost = logs.keys().isdisjoint(copies) and bool(copies)
@@ -153,7 +155,7 @@ class BestCopies:
         if last_copy(partition, partition.former_isr, partition.replicas, brokers) not in logs:
             return True
         # The last ISR member keeps its copy and leaves `unclean_elr` if recovery has shortened its log.
-        has_last_copy = any(each.broker_id in copies for each in partition.former_isr[:1])
+        has_last_copy = any(member.broker_id in copies for member in partition.former_isr[:1])
         are_all_shortened = has_last_copy and not partition.unclean_elr
         may_lack_records = are_all_shortened or logs[_winner(partition, logs)].is_older_copy
         needed = {member.broker_id for member in needed_copies(partition.former_isr, partition.unclean_elr)}
@@ -163,7 +165,7 @@ class BestCopies:
             for broker_id in silent
         ):
             return waited < timeout
-        return any(each in copies for each in silent) and waited < min(timeout, BRIEF_WAIT)
+        return any(broker_id in copies for broker_id in silent) and waited < min(timeout, BRIEF_WAIT)
 
 
 def _brokers(view: View, partition: PartitionImage) -> Brokers:

@@ -49,7 +49,7 @@ class Brokers(NamedTuple):
 
     def without(self, offline: Sequence[int]) -> Brokers:
         """The brokers of a partition whose `offline` replicas cannot lead."""
-        return self._replace(may_lead=lambda each: each not in offline and self.may_lead(each))
+        return self._replace(may_lead=lambda broker_id: broker_id not in offline and self.may_lead(broker_id))
 
 
 def brokers_of(view: View) -> Brokers:
@@ -118,14 +118,18 @@ def former_members(partition: PartitionImage) -> Sequence[FormerMember]:
 
 def _last_known(partition: PartitionImage) -> list[FormerMember]:
     """Earlier releases did not record former members."""
-    return [FormerMember(each, ()) for each in partition.last_known_elr if each in partition.replicas]
+    return [
+        FormerMember(broker_id, ())
+        for broker_id in partition.last_known_elr
+        if broker_id in partition.replicas
+    ]
 
 
 def last_copy(
     partition: PartitionImage, members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers
 ) -> int | None:
     """The best-ranked replica that has its log, if it may lead now; None while the partition has to wait."""
-    members = members or [each for each in _last_known(partition) if each.broker_id in replicas]
+    members = members or [member for member in _last_known(partition) if member.broker_id in replicas]
     if not members:
         return None
     copies = with_copies(members, replicas, brokers)

@@ -209,7 +209,7 @@ class Durability(Part):
         (shortest, longest) = FREEING_PAUSES
         while True:
             while not any(
-                each.is_tight and each.path not in states.offline for each in reserve.volumes.values()
+                volume.is_tight and volume.path not in states.offline for volume in reserve.volumes.values()
             ):
                 changed.clear()
                 await changed.wait()

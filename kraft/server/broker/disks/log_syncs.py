@@ -108,9 +108,9 @@ class LogSyncs:
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends, or take them offline. Raises StorageError."""
         by_lane: dict[SyncLane, list[LocalReplica]] = defaultdict(list)
-        for each in partitions:
-            by_lane[lane_of(each)].append(each)
-        for lane, logs in sorted(by_lane.items(), key=lambda each: not each[0].is_awaited):
+        for replica in partitions:
+            by_lane[lane_of(replica)].append(replica)
+        for lane, logs in sorted(by_lane.items(), key=lambda lane_replicas: not lane_replicas[0].is_awaited):
             for first in range(0, len(logs), lane.logs_per_sync):
                 await self.sync_in_lane(lane, logs[first : first + lane.logs_per_sync])
 
@@ -126,8 +126,8 @@ class LogSyncs:
     async def sync_many(self, partitions: Iterable[LocalReplica]) -> None:
         """As `sync`. Many logs that no acknowledgement waits for share the syncs of their volume."""
         by_lane: dict[SyncLane, list[LocalReplica]] = defaultdict(list)
-        for each in partitions:
-            by_lane[lane_of(each)].append(each)
+        for replica in partitions:
+            by_lane[lane_of(replica)].append(replica)
         for lane, logs in by_lane.items():
             if lane.is_awaited or len(logs) < LOGS_FOR_VOLUME_SYNC:
                 await self.sync(logs)
@@ -139,9 +139,9 @@ class LogSyncs:
         """Sync every changed log, and leave none busy. No other sync may run. Raises StorageError."""
         await self.changes.until_idle()
         states = self._directories.states
-        unsynced = [each for each in self._replicas if each.log.needs_sync]
+        unsynced = [replica for replica in self._replicas if replica.log.needs_sync]
         for path in states.online:
-            here = [each for each in unsynced if parent_of(each.log.directory) == path]
+            here = [replica for replica in unsynced if parent_of(replica.log.directory) == path]
             if len(here) < LOGS_FOR_VOLUME_SYNC:
                 await self.sync(here)
             elif path in states.online:
@@ -156,7 +156,7 @@ class LogSyncs:
             for position in range(start, end, WRITE_BACK_STEP)
         ]
         try:
-            logs = {parent_of(each.file.path) for each in ranges}
+            logs = {parent_of(dirty.file.path) for dirty in ranges}
             return await self._beside_syncs(partial(self._write_back, steps), logs)
         except StorageError as error:
             self._on_failure(error)
@@ -200,8 +200,8 @@ class LogSyncs:
             ]:
                 await running[0].has_ended.wait()
             path = parent_of(partitions[0].log.directory)
-            here = [each for each in partitions if parent_of(each.log.directory) == path]
-            elsewhere = [each for each in partitions if parent_of(each.log.directory) != path]
+            here = [replica for replica in partitions if parent_of(replica.log.directory) == path]
+            elsewhere = [replica for replica in partitions if parent_of(replica.log.directory) != path]
             waits: dict[LocalReplica, Busy] = {}
             if path in states.online:
                 with states.tolerating():
@@ -225,7 +225,9 @@ class LogSyncs:
                 log_files += answer
         if not ends:
             return
-        files = self._directories.placement.take_unsynced_directories(each.log for each in ends) + log_files
+        files = (
+            self._directories.placement.take_unsynced_directories(replica.log for replica in ends) + log_files
+        )
         work = self._stalls.begin(parent_of(next(iter(ends)).log.directory))
         sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
@@ -234,7 +236,7 @@ class LogSyncs:
         try:
             await self._await_sync(syncing)
             for writing, logs in tuple(self._failure_takers.items()):
-                if any(each.log.directory in logs for each in ends):
+                if any(replica.log.directory in logs for replica in ends):
                     await self._await_sync(writing)
         finally:
             self._in_flight.pop(syncing).has_ended.set()

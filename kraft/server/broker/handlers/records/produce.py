@@ -342,7 +342,7 @@ class ProduceHandler:
             verify = self._verification.add if adds else self._verification.verify
             progress.refused = await verify(transactional_id, progress.checks)
         # Partitions of a new topic may have been opened meanwhile. The producer retries their batches.
-        checked = {each.name for each in progress.checks}
+        checked = {check.name for check in progress.checks}
         for check in await self._begin_checks(progress, begins_at_zero=False):
             if check.name not in checked:
                 progress.refused[check.name] = ErrorCode.NOT_ENOUGH_REPLICAS
