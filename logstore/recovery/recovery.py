@@ -106,7 +106,15 @@ class LogLoader:
         files = SegmentFiles(storage, directory, identity)
         files.keeps_entries = config.keeps_entries
         self._segments: list[Segment] = []
-        self._log = LoadedLog(files, self._segments, EpochCache(), ProducerStates(), None, [], [])
+        self._log = LoadedLog(
+            files=files,
+            segments=self._segments,
+            epochs=EpochCache(),
+            producers=ProducerStates(),
+            recovered=None,
+            unsynced=[],
+            inherited=[],
+        )
         self._facts = LogFacts(EpochCache(), config.compacts, 0, 0)
         """Its `known_to` is the recovery point."""
         self._epochs = EpochsOfBatches(self._log.epochs, self._facts, 0)

@@ -180,9 +180,9 @@ REPLICA_FETCHING: Final = (
             _LONG,
             LONG_MAX,
             f"Bytes a second {what}.",
-            _NATURAL,
-            KeyScope.BROKER,
-            UpdateMode.PER_BROKER,
+            limits=_NATURAL,
+            scope=KeyScope.BROKER,
+            update=UpdateMode.PER_BROKER,
             hides_default=True,
         )
         for name, what in (

@@ -468,7 +468,14 @@ class NodeProcess:
         storage = self.storage
         clock = self.machine.clock
         return QuorumMember(
-            setup, controller, storage, clock, self.rng, self._peer, self._fail, self._mark_format
+            setup=setup,
+            controller=controller,
+            storage=storage,
+            clock=clock,
+            rng=self.rng,
+            make_peer=self._peer,
+            on_failure=self._fail,
+            mark_format=self._mark_format,
         )
 
     def _claim_directory(self) -> DirectoryIds:
@@ -507,11 +514,11 @@ class NodeProcess:
         search = partial(discover_voters, [*site.founders.values()], self._peer)
         controllers = Controllers(addresses, file, search) if site.spares else Controllers(addresses)
         return LateBroker(
-            identity,
-            BrokerConfiguration(
+            identity=identity,
+            configuration=BrokerConfiguration(
                 self.node_id, site.settings, None, LOGINS.token_key if site.has_logins else None
             ),
-            partial(
+            open_directories=partial(
                 LogDirectories,
                 self.storage,
                 machine.log_dirs,
@@ -520,8 +527,8 @@ class NodeProcess:
                 unusable=ids.unusable,
                 may_go_offline=ids.may_go_offline,
             ),
-            machine.clock,
-            BrokerNetwork(
+            clock=machine.clock,
+            network=BrokerNetwork(
                 self._peer,
                 controllers,
                 self._client_security(),
@@ -529,8 +536,8 @@ class NodeProcess:
                 run_schema_job=_run_schema_job,
                 open_store=partial(site.open_store, self.node_id),
             ),
-            self._fail,
-            self._mark_format,
+            on_failure=self._fail,
+            mark_format=self._mark_format,
         )
 
     def _disk_space_changed(self) -> None:

@@ -275,15 +275,15 @@ class BrokerConfiguration:
         with_checksum = replace(with_checkpoint, checksums_epochs=True)
         with_cleanings = replace(with_checksum, shares_cleanings=True)
         resolved = _Resolved(
-            sources,
-            log,
-            with_manifest,
-            with_checkpoint,
-            with_checksum,
-            with_cleanings,
-            replace(with_cleanings, keeps_entries=True),
-            replication,
-            with_bucket,
+            sources=sources,
+            log=log,
+            log_with_manifest=with_manifest,
+            log_with_checkpoint=with_checkpoint,
+            log_with_checksum=with_checksum,
+            log_with_cleanings=with_cleanings,
+            log_with_entries=replace(with_cleanings, keeps_entries=True),
+            replication=replication,
+            replication_with_bucket=with_bucket,
         )
         if len(self._by_overrides) > 2 * len(image.topics) + _MAX_STALE_SETTINGS:
             self._by_overrides.clear()
