@@ -227,12 +227,12 @@ class Faults:
 
     def _others_have_all_metadata(self, victim: Machine) -> bool:
         """Whether one of two other controllers is active, and neither is behind."""
-        processes = [each.process for each in self._controllers() if each is not victim]
-        services = [each.member.service for each in processes if each and each.member]
+        processes = [machine.process for machine in self._controllers() if machine is not victim]
+        services = [process.member.service for process in processes if process and process.member]
         return (
             len(services) == 2
-            and any(each.active for each in services)
-            and all(each.image.offset == self._image().offset for each in services)
+            and any(service.active for service in services)
+            and all(service.image.offset == self._image().offset for service in services)
         )
 
     def _kill(self) -> str | None:

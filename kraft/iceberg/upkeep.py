@@ -46,7 +46,7 @@ def merge_some(draft: Draft, *, due: Container[str]) -> bool:
             tier = int(math.log(max(1, file.file_size_in_bytes / _TINY_FILE), FILES_PER_MERGE))
             paths = tiers[tier]
             paths.append(path)
-            size = sum(draft.data[it].file_size_in_bytes for it in paths)
+            size = sum(draft.data[tier_path].file_size_in_bytes for tier_path in paths)
             if len(paths) >= FILES_PER_MERGE or size >= LARGE_FILE:
                 draft.stored.rewrite(paths, draft.columns)
                 return True
