@@ -330,9 +330,21 @@ def _first_start(
     owner = owner_of(start.log_dirs, start.directory)
     given_id = start.node_id
     given_host = start.host or (None if token else start.loopback_host)
+    if given_id is not None:
+        node_id = given_id
+    elif owner:
+        node_id = owner.node_id
+    else:
+        node_id = FIRST_ID
+    if token:
+        cluster_id = token.cluster_id
+    elif owner:
+        cluster_id = owner.cluster_id
+    else:
+        cluster_id = random_id()
     draft = MembershipFile(
-        node_id=given_id if given_id is not None else owner.node_id if owner else FIRST_ID,
-        cluster_id=token.cluster_id if token else owner.cluster_id if owner else random_id(),
+        node_id=node_id,
+        cluster_id=cluster_id,
         secrets=own,
         host=given_host or choose_host(token.addresses if token else ()),
         is_secure=start.flags.secure if token is None else token.is_secure,
