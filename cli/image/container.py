@@ -22,6 +22,8 @@ from cli.image.settings import (
 from cli.image.stock_files import edited_settings, is_unedited
 from cli.kafka_data import follows_kafka
 from cli.run import start_of
+from kafkawire.codec.properties import decode_properties
+from kafkawire.codec.text_files import decode_ascii_format
 from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
 from kraft.server.config.machine import is_own_host
@@ -80,7 +82,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
     root = Path(environment.get(IMAGE_ROOT, "/"))
     _refuse_start_scripts(root)
     sources = _sources(request, environment, root)
-    of_bitnami = bitnami.own_variables(environment, _read)
+    of_bitnami = bitnami.own_variables(environment, _read_value)
     start = _start_of(sources, bitnami.voter_defaults(of_bitnami), environment)
     given = first_voters.stored(start.directory) | dict(start.given)
     zookeeper = membership.zookeeper_of(given)
@@ -99,7 +101,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         files = _bitnami_files(root)
         given = bitnami.without_generated_jaas(given, files)
         given |= _unless_given(bitnami.sasl_defaults(given, users, files), given)
-        given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read), given)
+        given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read_pem), given)
     if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
         given = {key: setting for key, setting in given.items() if setting.origin != "CLUSTER_ID"}
     given, warnings = with_current_limits(given)
@@ -176,7 +178,7 @@ def _mounted_file(root: Path) -> Path | None:
     places = (root / path for path in (*_INSTEAD_OF_VARIABLES, *_BELOW_VARIABLES))
     files = [place for place in places if os.path.lexists(place) and not is_unedited(place)]
     for other in files[1:]:
-        if _read(other) != _read(files[0]):
+        if _read_properties(other) != _read_properties(files[0]):
             raise ConfigError(
                 f"{files[0]} and {other} differ, and a node reads only one file. Remove the other."
             )
@@ -198,5 +200,13 @@ def _bitnami_files(root: Path) -> dict[str, Path]:
     return {path.name: path for folder in folders for path in folder.glob("*")}
 
 
-def _read(path: Path) -> str:
+def _read_value(path: Path) -> str:
     return read_text(str(path))
+
+
+def _read_properties(path: Path) -> str:
+    return read_text(str(path), decode_properties)
+
+
+def _read_pem(path: Path) -> str:
+    return read_text(str(path), decode_ascii_format)

@@ -49,9 +49,9 @@ def config_of(root: Path, variables: dict[str, str]) -> NodeConfig:
     return build_config(start.given, machine=start.machine._replace(host_name=lambda: "container"))
 
 
-def mount(root: Path, path: str, text: str = "") -> None:
+def mount(root: Path, path: str, text: str = "", encoding: str = "utf-8") -> None:
     (root / path).parent.mkdir(parents=True, exist_ok=True)
-    (root / path).write_text(text)
+    (root / path).write_text(text, encoding)
 
 
 @pytest.mark.parametrize("path", COMPOSE_FILES, ids=lambda path: path.stem)
@@ -332,7 +332,8 @@ def test_bitnamis_pem_files_are_valid_stores(tmp_path: Path) -> None:
         ("broker.pem", "keystore.pem"),
         ("ca.pem", "truststore.pem"),
     ):
-        mount(tmp_path, f"opt/bitnami/kafka/config/certs/kafka.{theirs}", (tmp_path / ours).read_text())
+        pem = "friendlyName: Müller\n" + (tmp_path / ours).read_text()  # as OpenSSL exports a PKCS12 store
+        mount(tmp_path, f"opt/bitnami/kafka/config/certs/kafka.{theirs}", pem, encoding="latin-1")
     NodeTls(config_of(tmp_path, WITH_TLS | {"KAFKA_TLS_TYPE": "PEM"}), print)
 
 
@@ -484,6 +485,12 @@ EVERYONE = "allow.everyone.if.no.acl.found"
 def test_no_file_of_kafkas_images_is_ignored(path: str, tmp_path: Path) -> None:
     mount(tmp_path, path, ACLS)
     assert config_of(tmp_path, SINGLE).needs_login
+
+
+def test_one_file_in_two_places_may_be_latin_1(tmp_path: Path) -> None:
+    for path in ("mnt/shared/config/server.properties", "etc/kafka/docker/server.properties"):
+        mount(tmp_path, path, f"# geändert\n{ACLS}", encoding="latin-1")
+    assert "authorizer.class.name" in node_of(tmp_path, SINGLE).start.given
 
 
 def test_two_files_that_differ_are_refused(tmp_path: Path) -> None:
