@@ -18,6 +18,7 @@ from kraft.admin.operations.errors import OperationError
 from kraft.credentials.secret_keys import is_secret_key
 from metadata.configs.foreign_keys import foreign_keys
 from metadata.configs.keys import BROKER_KEYS
+from metadata.configs.takeover_keys import KEPT_POLICY, KEPT_RETENTION
 from tests.admin.frame.screen import seated
 from tests.docs.snippets import ROOT
 
@@ -188,6 +189,13 @@ def test_only_what_the_files_answer_for_can_be_deleted(text: str, deleted: list[
     )
     steps, deletions = compare(read(text), present)
     assert (steps, [each.resource.label for each in deletions]) == ([], deleted)
+
+
+def test_pruning_keeps_the_retention_that_a_takeover_has_stored() -> None:
+    stored = f"{KEPT_RETENTION}: -1, {KEPT_POLICY}: compact"
+    present = read(f"configs: {{cluster: {{{stored}, num.io.threads: 4}}}}")
+    (deletion,) = compare(read("configs: {cluster: {}}"), present).deletions
+    assert deletion.new_configs == {"num.io.threads": None}
 
 
 @pytest.mark.parametrize(("second", "users"), [("scope: a*\nusers: {}", ["a"]), ("users: {}", ["b"])])

@@ -14,7 +14,10 @@ from kraft.admin.operations.reassignment.throttling import LIST_KEYS
 
 PASSING_KEYS: Final = frozenset({*LIST_KEYS, *RATE_KEYS, MOVE_RATE, CORDONS})
 """Keys that moves and maintenance set for a while. They count only in a file that names them."""
-_SET_BY_CONTROLLERS: Final = (Kind.CLUSTER, "min.insync.replicas")
+_SET_BY_CONTROLLERS: Final = frozenset(
+    (Kind.CLUSTER, key) for key in ("min.insync.replicas", "takeover.retention.ms", "takeover.cleanup.policy")
+)
+"""The cluster stores these keys by itself, so a file that lacks them does not ask for their removal."""
 _SECRET: Final = re.compile(r"password|passphrase|secret|jaas\.config|\.key$|\.storage\.options$")
 
 
@@ -128,5 +131,5 @@ def _unlisted(present: Resource, wanted: Resource | None) -> list[ValueChange]:
         if (wanted is None or key not in wanted.values)
         and key not in PASSING_KEYS
         and value != HIDDEN
-        and (present.kind, key) != _SET_BY_CONTROLLERS
+        and (present.kind, key) not in _SET_BY_CONTROLLERS
     ]
