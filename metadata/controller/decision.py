@@ -12,7 +12,7 @@ from kafkawire.steps import Steps
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
 from metadata.controller.topics.topic_names import ANY_NAMES, NameRules
 from metadata.durability import DEFAULT_FACTOR, topic_defaults
-from metadata.image import BrokerImage, BrokerState, MetadataImage
+from metadata.image import CONSUMER_OFFSETS, INTERNAL_TOPICS, BrokerImage, BrokerState, MetadataImage
 from metadata.levels import ELR_VERSION, Level, allows, level_of
 from metadata.new_replicas import takes_new_replicas
 from metadata.quotas.buckets import DEFAULT_WINDOWS, Windows
@@ -20,6 +20,11 @@ from metadata.records import MetadataRecord
 
 _MIN_ISR: Final = TOPIC_KEYS["min.insync.replicas"]
 _UNCLEAN: Final = TOPIC_KEYS["unclean.leader.election.enable"]
+_NEVER_UNCLEAN: Final = INTERNAL_TOPICS - {CONSUMER_OFFSETS}
+"""The topics that the cluster itself creates with unclean elections off.
+
+No user has chosen that, so the cluster's setting decides whether they wait for a missing log directory.
+"""
 
 
 class RandomSource(Protocol):
@@ -164,6 +169,8 @@ class TopicRules(msgspec.Struct, frozen=True):
     keeps_elr: bool = True
     compares_logs: bool = False
     """Whether all brokers report their log ends (see `best_copy`)."""
+    gives_up_missing: bool = False
+    """Whether the loss of a missing log directory counts as accepted."""
 
 
 class View:
@@ -187,7 +194,7 @@ class View:
         self.config = config
         self.image = image
         self.leaving = leaving
-        self._shared_rules: dict[tuple[str | None, str | None, int | None], TopicRules] = {}
+        self._shared_rules: dict[tuple[str | None, str | None, int | None, bool], TopicRules] = {}
         self._rules: dict[str, TopicRules] = {}
 
     def is_active(self, broker_id: int) -> bool:
@@ -224,7 +231,8 @@ class View:
             overrides = self.image.configs.topic(topic)
             stored = self.image.topics.by_name.get(topic)
             default = None if stored is None else stored.default_min_isr
-            values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name), default
+            is_never_unclean = topic in _NEVER_UNCLEAN
+            values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name), default, is_never_unclean
             if values not in self._shared_rules:
                 self._shared_rules[values] = self.rules_with(overrides, topic)
             known = self._shared_rules[values]
@@ -247,4 +255,13 @@ class View:
         assert isinstance(min_isr, int)
         unclean = bool(value_of(_UNCLEAN, layers))
         keeps_elr = level_of(self.image, ELR_VERSION) > 0
-        return TopicRules(min_isr, unclean, keeps_elr, allows(self.image, Level.BEST_COPY))
+        gives_up_missing = unclean
+        if topic in _NEVER_UNCLEAN:
+            gives_up_missing = unclean or bool(value_of(_UNCLEAN, self.layers({})))
+        return TopicRules(
+            min_isr=min_isr,
+            unclean=unclean,
+            keeps_elr=keeps_elr,
+            compares_logs=allows(self.image, Level.BEST_COPY),
+            gives_up_missing=gives_up_missing,
+        )

@@ -206,7 +206,7 @@ def _elect(
         others = {*state.isr, *state.elr} - {leader}
         elr = tuple(replica for replica in replicas if replica in others)
         return state._replace(isr=(leader,), elr=elr, leader=leader)
-    accepts_loss = rules.unclean or change.election is Election.FORCED
+    accepts_loss = rules.gives_up_missing or change.election is Election.FORCED
     if not accepts_loss and any(map(brokers.miss, needed_copies(state.former, partition.unclean_elr))):
         return state._replace(leader=NO_LEADER)
     last = _elected_with_loss(partition, state, change.election, brokers)

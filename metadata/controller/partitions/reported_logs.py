@@ -122,7 +122,7 @@ def note_missing_logs(
         view.image.topics.under(broker_id),
     )
     view = yield from _revise_all(view, broker_id, selected, revise)
-    return view, sum(count for name, count in waiting.items() if not view.rules(name).unclean)
+    return view, sum(count for name, count in waiting.items() if not view.rules(name).gives_up_missing)
 
 
 def _cannot_do_without(partition: PartitionImage, member: FormerMember) -> bool:

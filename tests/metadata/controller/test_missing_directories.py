@@ -18,6 +18,7 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from metadata.controller.partitions.reported_logs import log_digest
+from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from metadata.records import NO_LEADER, ConfigResourceType
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
@@ -225,3 +226,18 @@ def test_a_disposable_directory_does_not_excuse_the_volume_beside_it(cluster):
     cluster.create("t", (3,))
     boot(cluster, 3, {EMPTY: [], SECOND_EMPTY: []})
     assert cluster.partition().leader == NO_LEADER
+
+
+@pytest.mark.parametrize("name", [TRANSACTION_STATE, SHARE_GROUP_STATE])
+@pytest.mark.parametrize(("setting", "leader"), [("true", 3), ("false", NO_LEADER)])
+def test_the_clusters_setting_accepts_the_loss_for_internal_topics_too(make_cluster, name, setting, leader):
+    """These topics are created with unclean.leader.election.enable=false, which no user has chosen."""
+    cluster = make_cluster(static={"unclean.leader.election.enable": setting})
+    cluster.start(3)
+    cluster.create(name, (3,))
+    for chosen in ("t", CONSUMER_OFFSETS):
+        cluster.create(chosen, (3,), unclean_leader_election_enable="false")
+    reply = boot_without_disk(cluster, 3)
+    assert cluster.partition(name).leader == leader
+    assert cluster.partition("t").leader == cluster.partition(CONSUMER_OFFSETS).leader == NO_LEADER
+    assert reply.waiting_partitions == cluster.image.topics.leaderless_count
