@@ -59,9 +59,12 @@ async def test_topics_and_their_side_topics_grow_and_apply_keeps_their_minimum(t
             await run("copy jobs --as copied --execute")
             growing += ["copied", "__kraft_copy"]
             await until_shaped(admin, growing, (1, 1))
+            exported = tmp_path / "exported.yaml"
+            exported.write_text((await run("export jobs")).stdout)
             for node_id in (2, 3):
                 await cluster.processes[node_id].start(PATIENCE)
             await until_shaped(admin, [*growing, "__consumer_offsets"], (3, 2))
+            assert "replication_factor" not in (await run(f"apply {exported}")).stdout
             await until_shaped(admin, await with_side_topics(client, "cheap", replicas=1), (1, 1))
 
             file = tmp_path / "cluster.yaml"

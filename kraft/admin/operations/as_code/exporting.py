@@ -7,17 +7,27 @@ from typing import NamedTuple
 
 import msgspec
 
+from kafkawire.protocol.configs.describe_configs import AWAITS_REPLICAS
 from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl, AclSelection
 from kraft.admin.operations.access.quotas import QuotaHolder
 from kraft.admin.operations.access.users import ITERATIONS
 from kraft.admin.operations.as_code.access_entries import ACL_RESOURCES
 from kraft.admin.operations.as_code.comparison import PASSING_KEYS
 from kraft.admin.operations.as_code.mirror_entries import mirror_entry
-from kraft.admin.operations.as_code.resources import CONFIG_SECTIONS, COUNTS, Inventory, Kind, Resource, Scope
+from kraft.admin.operations.as_code.resources import (
+    CONFIG_SECTIONS,
+    COUNTS,
+    REPLICATION_FACTOR,
+    Inventory,
+    Kind,
+    Resource,
+    Scope,
+)
 from kraft.admin.operations.as_code.schema_entries import subject_entry
 from kraft.admin.operations.as_code.schema_snapshot import read_subjects
 from kraft.admin.operations.as_code.snapshot import take_snapshot
 from kraft.admin.operations.configs.changes import HIDDEN
+from kraft.admin.operations.configs.reading import ConfigScope, resource_values
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.units import format_config_value
@@ -46,6 +56,7 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
         gaps += await _add_subjects(target, scope, snapshot.inventory, is_required=len(kinds) == 1)
     everything = snapshot.inventory.resources
     chosen = {key: resource for key, resource in everything.items() if scope.covers(resource)}
+    await _leave_out_growing_factors(target, chosen.values())
     warnings = [
         f"{key} of {resource.label} is left out, because the brokers hide its value"
         for resource in chosen.values()
@@ -61,6 +72,16 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
         ],
         [*gaps, *warnings],
     )
+
+
+async def _leave_out_growing_factors(target: Target, resources: Iterable[Resource]) -> None:
+    """Remove the factor of each topic that awaits more replicas. Applying it would undo the growth."""
+    topics = {resource.name: resource for resource in resources if resource.kind is Kind.TOPIC}
+    small = [name for name, topic in topics.items() if topic.values[REPLICATION_FACTOR] in ("1", "2")]
+    described, _ = await resource_values(target, ConfigScope.TOPIC, small, [AWAITS_REPLICAS])
+    for name, values in described.items():
+        if AWAITS_REPLICAS in values:
+            del topics[name].values[REPLICATION_FACTOR]
 
 
 async def _add_subjects(
@@ -132,7 +153,7 @@ def _configs(resource: Resource) -> Document:
 
 
 def _topic(topic: Resource) -> Document:
-    counts: Document = {key: int(topic.values[key]) for key in COUNTS}
+    counts: Document = {key: int(topic.values[key]) for key in COUNTS if key in topic.values}
     return counts | {"configs": configs} if (configs := _configs(topic)) else counts
 
 
