@@ -12,8 +12,9 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
-from metadata.image import MetadataImage
+from metadata.image import MetadataImage, PartitionImage
 from metadata.levels import FOUNDING, Level, allows
+from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 from metadata.topic_image import GROWN_MIN_ISR, GROWN_REPLICAS
 
@@ -38,6 +39,18 @@ def possible_factor(image: MetadataImage) -> int:
             if len(machines) == GROWN_REPLICAS:
                 break
     return max(1, len(machines))
+
+
+def factor_to_follow(image: MetadataImage, partition: PartitionImage, *, default: int) -> int:
+    """The factor that a new topic names to be as durable as a partition; -1 if the `default` is enough.
+
+    The cluster refuses a factor above the machines that take new replicas, as during a drain.
+    """
+    machines = count_machines(
+        broker for broker in image.brokers.values() if takes_new_replicas(image, broker)
+    )
+    factor = min(partition.target_factor, machines)
+    return factor if factor > default else -1
 
 
 def first_min_isr(image: MetadataImage, replicas: int) -> int | None:

@@ -39,8 +39,8 @@ from metadata.controller.topics.placement import ReplicaIds
 from metadata.controller.topics.topic_names import TakenNames, check_not_internal
 from metadata.controller.topics.topics import Additions, Topics, check_new_name
 from metadata.durability import first_min_isr
-from metadata.image import MetadataImage, PartitionImage, ScramKey
-from metadata.levels import Level, require
+from metadata.image import INTERNAL_TOPICS, MetadataImage, PartitionImage, ScramKey
+from metadata.levels import Level, allows, require
 from metadata.machines import count_machines
 from metadata.new_replicas import takes_new_replicas
 from metadata.records import (
@@ -53,11 +53,13 @@ from metadata.records import (
     RestoredTopicRecord,
     RestoreEndRecord,
     RestoreRecord,
+    TopicOrigin,
     TopicRecord,
     UserScramCredentialRecord,
     WantedReplicasRecord,
 )
 from metadata.serde import decode_record
+from metadata.topic_image import GROWN_REPLICAS
 
 _Records = Sequence[MetadataRecord]
 
@@ -162,8 +164,15 @@ def _size(view: View, topic: BackedUpTopic) -> tuple[int, int]:
 def _add(
     added: Additions, source: BackupSource, topic: BackedUpTopic, topic_id: UUID, replicas: list[ReplicaIds]
 ) -> None:
+    image = added.view.image
+    factor = len(replicas[0])
     records: list[MetadataRecord] = [
-        TopicRecord(topic.name, topic_id, topic.origin, _default_min_isr(added.view.image, topic, replicas)),
+        TopicRecord(
+            topic.name,
+            topic_id,
+            origin=_origin(image, topic, factor),
+            default_min_isr=_default_min_isr(image, topic, factor),
+        ),
         RestoredTopicRecord(
             topic_id,
             source.urls,
@@ -175,14 +184,30 @@ def _add(
     ]
     if topic.mirrored is not None:
         records.append(topic.mirrored)
-    if len(replicas[0]) < topic.replication_factor:
+    if factor < topic.replication_factor:
         records.append(WantedReplicasRecord(topic_id, topic.replication_factor))
     added.add(topic_id, 0, replicas, *records)
 
 
-def _default_min_isr(image: MetadataImage, topic: BackedUpTopic, replicas: list[ReplicaIds]) -> int | None:
-    """The backup's value. A topic that had none yet gets that of a new topic."""
-    return topic.default_min_isr or first_min_isr(image, len(replicas[0]))
+def _origin(image: MetadataImage, topic: BackedUpTopic, factor: int) -> TopicOrigin:
+    """The backup's origin, as far as the level knows it. A topic that had grown may have to grow again."""
+    if not allows(image, Level.SAFE_DEFAULTS):
+        return TopicOrigin.UNNAMED if topic.origin is TopicOrigin.GROWING else topic.origin
+    has_shrunk = factor < GROWN_REPLICAS <= topic.replication_factor
+    if has_shrunk and topic.origin is TopicOrigin.GROWN and topic.name not in INTERNAL_TOPICS:
+        return TopicOrigin.GROWING
+    return topic.origin
+
+
+def _default_min_isr(image: MetadataImage, topic: BackedUpTopic, factor: int) -> int | None:
+    """The backup's value, or else that of a new topic.
+
+    A value above `factor` would take effect with the first added replica, and stop writes during its copy.
+    """
+    stored = topic.default_min_isr
+    if stored is not None and stored <= factor and allows(image, Level.SAFE_DEFAULTS):
+        return stored
+    return first_min_isr(image, factor)
 
 
 def successors(image: MetadataImage, partition: PartitionImage) -> list[int]:

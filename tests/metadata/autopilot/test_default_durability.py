@@ -16,18 +16,27 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.commands.feature_commands import FeatureUpdate, SettleLevel, UpdateFeatures
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
+from metadata.controller.commands.restore_commands import (
+    BackupSource,
+    BeginRestore,
+    BuiltPartition,
+    CompleteRestore,
+    ReportBuiltLogs,
+)
 from metadata.delta import local_changes
-from metadata.durability import MIN_ISR
+from metadata.durability import MIN_ISR, factor_to_follow, possible_factor
 from metadata.levels import CLUSTER_VERSION, FOUNDING, Level
 from metadata.records import (
+    AutopilotRecord,
     ConfigRecord,
     ConfigResourceType,
     DefaultMinIsrRecord,
+    DrainedBroker,
     FeatureLevelRecord,
     TopicOrigin,
 )
 from metadata.snapshot import decode_snapshot, encode_snapshot
-from replication.backups.restored_metadata import backed_up_topic
+from replication.backups.restored_metadata import backed_up_topic, import_commands
 from tests.metadata.autopilot.cluster import AutopilotCluster
 
 TOPIC = ConfigResourceType.TOPIC
@@ -238,3 +247,53 @@ def test_a_topic_that_was_taken_over_keeps_its_minimum_also_in_a_backup():
     cluster.rest()
     assert shape(cluster) == (3, 1)
     assert backed_up_topic(cluster.image, cluster.image.topics.by_name["t"]).default_min_isr == 1
+
+
+def restore(cluster, source):
+    """Restore all topics of the cluster `source`, up to the building of their logs."""
+    backup = BackupSource(("file:///bucket",), "catalogs/7", 7)
+    for command in (BeginRestore(backup, ()), *import_commands(backup, source.image), CompleteRestore()):
+        cluster.ask(command)
+    for topic in cluster.image.topics:
+        partition = topic.partitions[0]
+        built = BuiltPartition(topic.topic_id, 0, partition.partition_epoch, partition.replicas)
+        cluster.ask(ReportBuiltLogs((built,), now_ms=0))
+
+
+def test_a_topic_that_is_restored_to_one_machine_grows_without_stopping_writes():
+    source = plain(1, 2, 3)
+    source.topic("t", 1)
+    source.topic("named", 1, 3)
+    cluster = plain(1)
+    restore(cluster, source)
+    cluster.start(2, 3)
+    cluster.ask(AlterPartitionReassignments((Reassignment("named", 0, (1, 2, 3)),)))
+    assert shape(cluster, "named") == (3, 1), "only one replica is in sync"
+    cluster.rest()
+    assert shape(cluster) == shape(cluster, "named") == (3, 2)
+
+
+@pytest.mark.parametrize("brokers", [(1,), (1, 2, 3)])
+def test_a_restore_below_level_18_stores_nothing_of_that_level(brokers):
+    source = plain(*brokers)
+    source.topic("t", 1)
+    cluster = plain(1, 2, 3)
+    at_level(cluster, 17)
+    restore(cluster, source)
+    topic = cluster.image.topics.by_name["t"]
+    assert topic.origin <= TopicOrigin.GROWN
+    assert topic.default_min_isr is None
+
+
+def test_a_dead_letter_topic_asks_for_no_more_replicas_than_the_cluster_can_place():
+    cluster = plain(1, 2, 3, 4)
+    cluster.topic("t", 1, 4)
+
+    def replicas_of_dead_letters(name):
+        factor = factor_to_follow(cluster.image, cluster.partition(), default=possible_factor(cluster.image))
+        cluster.topic(name, 1, factor)
+        return len(cluster.partition(name).replicas), cluster.image.topics.by_name[name].is_growing
+
+    assert replicas_of_dead_letters("dlq.all") == (4, False)
+    cluster.inherit(AutopilotRecord(drains=(DrainedBroker(3), DrainedBroker(4))))
+    assert replicas_of_dead_letters("dlq.drained") == (2, True)

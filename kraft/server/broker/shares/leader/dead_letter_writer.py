@@ -23,7 +23,7 @@ from logstore.disk.storage import StorageError
 from logstore.steps import guarded, in_thread
 from metadata.configs.keys import TOPIC_KEYS, value_of
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
-from metadata.durability import DEFAULT_FACTOR, MIN_ISR, possible_factor
+from metadata.durability import DEFAULT_FACTOR, MIN_ISR, factor_to_follow, possible_factor
 from metadata.image import MetadataImage, TopicImage
 from replication.holds import RetentionHold
 from replication.leader import LeaderRole
@@ -236,5 +236,4 @@ class DeadLetterWriter:
         if configuration.is_set(DEFAULT_FACTOR):
             default = configuration.number(DEFAULT_FACTOR)
         partition = image.topics.partition(self._replica.topic, self._replica.index)
-        factor = 0 if partition is None else partition.target_factor
-        return factor if factor > default else -1
+        return -1 if partition is None else factor_to_follow(image, partition, default=default)
