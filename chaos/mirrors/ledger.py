@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from chaos.cluster.checks.convergence import StoredRecord, stored_records, visible_batches
 from chaos.cluster.checks.invariants import ViolationError
 from chaos.cluster.checks.known_logs import KnownBatch, peek
-from coordinator.group.formats import OffsetKey, decode_key, decode_offset
+from coordinator.group.formats import CommittedOffset, OffsetKey, decode_key, decode_offset
 from coordinator.group.mirrored_offsets import MIRRORED
 from kafkawire.aliases import PartitionName
 from kafkawire.private.mirrors import MirrorState
@@ -118,27 +118,29 @@ class Ledger:
         for batch, content in batches_of(leader.log, branch.end, leader.high_watermark).items():
             branch.batches[batch.base] = batch, content
             if leader.topic == CONSUMER_OFFSETS:
-                for key, offset, is_copied in _offsets_in(content):
-                    self._take_offset(key, offset, is_copied=is_copied)
+                for key, stored in _offsets_in(content):
+                    self._take_offset(key, stored)
 
-    def _take_offset(self, key: OffsetKey, offset: int, *, is_copied: bool) -> None:
+    def _take_offset(self, key: OffsetKey, stored: CommittedOffset) -> None:
+        offset = stored.offset
+        is_copied = stored.leader_epoch == MIRRORED
         end = max(branch.end for branch in self.branches[key.topic, key.partition])
         if is_copied and key in self.moved:
             raise ViolationError(f"{key} has moved, and was set from {self.offsets[key]} to {offset}")
         if is_copied and offset > end:
             raise ViolationError(f"{key} was set to {offset}, and the copy ends at {end}")
         mirrored = self._image.topics.by_name[key.topic].mirrored
-        is_copy = mirrored is not None and mirrored.state is not MirrorState.PREPARING
-        if is_copy and not is_copied:
-            self.moved.add(key)
+        if mirrored is not None and mirrored.state is not MirrorState.PREPARING and not is_copied:
+            # An offset from before the mirror may reach the high watermark only after a failover.
+            if stored.committed_ms >= mirrored.since_ms:
+                self.moved.add(key)
         self.offsets[key] = offset
 
 
-def _offsets_in(batch: bytes) -> Iterator[tuple[OffsetKey, int, bool]]:
+def _offsets_in(batch: bytes) -> Iterator[tuple[OffsetKey, CommittedOffset]]:
     for record in stored_records([batch]):
         if not record.key or not record.value:
             continue
         key = decode_key(record.key)
         if isinstance(key, OffsetKey):
-            stored = decode_offset(record.value, record.offset)
-            yield key, stored.offset, stored.leader_epoch == MIRRORED
+            yield key, decode_offset(record.value, record.offset)
