@@ -25,7 +25,7 @@ from kraft.server.broker.cluster.registration import BrokerAddresses, BrokerIden
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.reserve import RESERVE_KEY, DiskReserve
-from kraft.server.client_routes import clients_permissions
+from kraft.server.client_routes import clients_permissions, serves_clients_at
 from kraft.server.config import Address, NodeConfig
 from kraft.server.config.setting import ConfigError
 from kraft.server.config.taken_over import PLAN_FILE
@@ -432,6 +432,11 @@ class Node:
         if config.process.notify_socket:
             self._spawn(stack, readiness.tell_systemd(config.process.notify_socket))
 
+        def is_wider_address(dialled: str) -> bool:
+            if broker is None or not config.network.has_widened_node_listener:
+                return False
+            return not serves_clients_at(dialled, broker.listeners.bound_hosts)
+
         @cache
         def admin_clients(member: QuorumMember) -> AdminClients:
             cluster_id = self._identity.cluster_id
@@ -445,6 +450,7 @@ class Node:
                     audit=audit,
                     clock=self._clock,
                     on_failure=self._fail,
+                    is_wider_address=is_wider_address,
                 )
             )
             self._spawn(stack, clients.run())

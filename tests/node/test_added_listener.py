@@ -103,7 +103,7 @@ def test_the_addresses_of_the_services_for_clients(dialled, bound, is_served):
 
 
 IN_OWN_NETWORK = """
-import json, subprocess, sys, urllib.error, urllib.request
+import json, socket, subprocess, sys, urllib.error, urllib.request
 
 subprocess.run("ip link set lo up && ip addr add 10.9.0.1/32 dev lo && ip addr add 10.9.0.2/32 dev lo",
                shell=True, check=True)
@@ -111,7 +111,19 @@ node = subprocess.Popen([sys.executable, "-m", "kraft", "run", *sys.argv[2:]], s
                         stdout=subprocess.PIPE, text=True)
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
+def answers_admin_client(address):
+    host, port = address.split(":")
+    api_versions = bytes.fromhex("0000000a 0012 0000 00000001 0000")
+    with socket.create_connection((host, int(port))) as connection:
+        connection.sendall(api_versions)
+        try:
+            return bool(connection.recv(1))
+        except ConnectionResetError:
+            return False
+
 def status(url):
+    if "/" not in url:
+        return answers_admin_client(url)
     try:
         return opener.open(f"http://{url}").status
     except urllib.error.HTTPError as error:
@@ -148,8 +160,14 @@ OPERATOR_PATHS = ("health", "status", "metrics")
             | {f"10.9.0.1:9093/{path}": 200 for path in OPERATOR_PATHS}
             | {"127.0.0.1:9093/topics": 200, "10.9.0.1:8081/subjects": 200},
         ),
+        (
+            "--init --host 10.9.0.2 --listeners PLAINTEXT://10.9.0.1:9092",
+            {"10.9.0.2:9093/health": 200, "10.9.0.2:9093/subjects": 403}
+            | {"10.9.0.2:9093": False, "10.9.0.1:9093": True, "127.0.0.1:9093": True},
+        ),
+        ("--node-id 1 --listeners PLAINTEXT://10.9.0.1:9092 --node-listener :9093", {"10.9.0.2:9093": True}),
     ],
-    ids=["loopback", "founder", "one address", "wide for nodes"],
+    ids=["loopback", "founder", "one address", "wide for nodes", "admin clients", "named for admin clients"],
 )
 def test_what_a_node_serves_at_each_address(flags, expected, tmp_path):
     own_network = ["unshare", "--map-root-user", "--net"]

@@ -23,12 +23,17 @@ _MECHANISMS: Final = "sasl.enabled.mechanisms"
 
 
 class AdminCaller(NamedTuple):
-    """A client, as its connection shows it. `user` is the user of its certificate."""
+    """A client, as its connection shows it. `user` is the user of its certificate.
+
+    `is_at_wider_address` tells that the client has dialled an address that the node binds only for other
+    nodes, and that none of its client listeners has.
+    """
 
     host: str
     is_encrypted: bool = False
     has_certificate: bool = False
     user: str | None = None
+    is_at_wider_address: bool = False
 
 
 class Admission:
@@ -56,6 +61,8 @@ class Admission:
             return f"the cluster is secured, and this node has no authorizer. {remedy}"
         if self._brokers_are_local(image) and not Address(caller.host, 0).is_loopback:
             return "the brokers serve only their own machine. Run the client there"
+        if caller.is_at_wider_address:
+            return "no client listener has this address. Use one of theirs, or set node.listener"
         return None
 
     def may_change_configs(self, image: MetadataImage) -> bool:

@@ -45,7 +45,10 @@ _ALTER_CONFIGS: Final = ApiKey.INCREMENTAL_ALTER_CONFIGS.to_bytes(2)
 
 
 class ControllerParts(msgspec.Struct, frozen=True):
-    """The parts of a node that serve its admin clients. `controller` reaches the active controller."""
+    """The parts of a node that serve its admin clients. `controller` reaches the active controller.
+
+    `is_wider_address` judges an IP address of this machine; see `AdminCaller`.
+    """
 
     config: NodeConfig
     cluster_id: str
@@ -55,6 +58,7 @@ class ControllerParts(msgspec.Struct, frozen=True):
     audit: AuditLog
     clock: Clock
     on_failure: Callable[[BaseException], None]
+    is_wider_address: Callable[[str], bool]
 
 
 def _context(parts: ControllerParts, metadata: MetadataCache) -> AdminContext:
@@ -134,10 +138,13 @@ class AdminClients:
 
     def _caller(self, transport: asyncio.Transport) -> AdminCaller:
         host = (transport.get_extra_info("peername") or ("",))[0]
+        dialled = (transport.get_extra_info("sockname") or ("",))[0]
+        caller = AdminCaller(host, is_at_wider_address=self._parts.is_wider_address(dialled))
         if (encrypted := transport.get_extra_info("ssl_object")) is None:
-            return AdminCaller(host)
+            return caller
         user = certificate_user(encrypted, self._parts.tls.serving(self._listener))
-        return AdminCaller(host, True, encrypted.getpeercert(binary_form=True) is not None, user)
+        has_certificate = encrypted.getpeercert(binary_form=True) is not None
+        return caller._replace(is_encrypted=True, has_certificate=has_certificate, user=user)
 
     def _refusal(self, caller: AdminCaller) -> str | None:
         return self._admission.refusal(caller, self._metadata.image)

@@ -136,6 +136,8 @@ class NetworkConfig(msgspec.Struct, frozen=True):
     is_in_container: bool = False
     further_node_hosts: tuple[str, ...] = ()
     """The hosts that a `node.listener` which the user has not named binds beside its own."""
+    has_widened_node_listener: bool = False
+    """Whether `node.listener` binds all interfaces, although the user has not named it."""
 
     @property
     def node_protocol(self) -> SecurityProtocol:

@@ -101,6 +101,7 @@ def read_network(reader: SettingsReader, membership: NodeRoles, machine: Machine
         http_api_listener=http_api if clients else None,
         is_in_container=IMAGE_ROOT in machine.environment,
         further_node_hosts=narrow_hosts[1:],
+        has_widened_node_listener=own.is_wildcard and (is_added or is_added_by_member),
     )
 
 
