@@ -15,6 +15,7 @@ from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, De
 from kafkawire.protocol.configs.describe_configs import AWAITS_REPLICAS, DescribeConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+from kafkawire.protocol.topics.list_partition_reassignments import ListPartitionReassignmentsRequest
 from kraft.client.cluster import Backoff, Broker, CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 
@@ -169,7 +170,30 @@ class Admin:
         """
         if AWAITS_REPLICAS in await self.effective_configs(name, [AWAITS_REPLICAS]):
             return -1
-        return len((await self.topic(name)).partitions[0].replicas) or -1
+        return await self.target_factor(await self.topic(name)) or -1
+
+    async def target_factor(self, topic: CachedTopic) -> int:
+        """The replicas of partition 0 once a running reassignment has ended; raises KafkaError.
+
+        The metadata list both old and new replicas. All of them count if the cluster refuses to list
+        reassignments, which needs DESCRIBE on the cluster.
+        """
+        partition = topic.partitions[0]
+        if len(partition.isr) >= len(partition.replicas):  # no replica is being added
+            return len(partition.replicas)
+        wanted = ListPartitionReassignmentsRequest.ListPartitionReassignmentsTopics(topic.name, [0])
+        request = ListPartitionReassignmentsRequest(topics=[wanted])
+        try:
+            response = await self.cluster.call_any(ApiKey.LIST_PARTITION_REASSIGNMENTS, request)
+        except KafkaError as error:
+            if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+                raise
+            return len(partition.replicas)
+        moves = [move for moving in response.topics for move in moving.partitions if move.replicas]
+        if moves:
+            return len(moves[0].replicas) - len(moves[0].removing_replicas)
+        latest = await self.topic(topic.name)  # a reassignment may just have ended
+        return len(latest.partitions[0].replicas)
 
     async def _describe_configs(self, name: str, keys: list[str] | None) -> Any:
         resource = DescribeConfigsRequest.DescribeConfigsResource(

@@ -17,12 +17,19 @@ from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.removal import apply_group_deletion, plan_group_deletion
+from kraft.admin.operations.groups.reset_goals import ToTime
+from kraft.admin.operations.queues.changes import plan_queue
+from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
+from kraft.admin.operations.reassignment.moving import start_moves
+from kraft.admin.operations.reassignment.status import PartitionMove
 from kraft.admin.operations.records.copying.group_offsets import plan_groups
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.search import find_records
 from kraft.admin.operations.target import Target
+from kraft.admin.operations.topics.offsets import EARLIEST
 from kraft.client import connections
+from kraft.client.admin import Admin
 from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.deliveries import Outcome
 from kraft.client.sharing.priorities import priority_topic
@@ -385,3 +392,25 @@ async def test_a_replay_of_a_topic_covers_its_priorities(cli, target, queue):
     await produce_records(target, f"dlq.{queue}", [dead_letter(queue, urgent, 0, b"task")])
     await figures(target, queue, lambda each: each.dead_letters and each.dead_letters.count == 1)
     assert (await cli.run_json("queues replay --topic", queue, queue))["destinations"] == {urgent: 1}
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+async def test_a_topic_that_follows_a_moving_topic_gets_the_factor_after_the_move(tmp_path):
+    plan = plan_cluster(1, 3, tmp_path)
+    settings = {"default.replication.factor": "1", "offsets.topic.num.partitions": "1"}
+    async with forked_cluster(plan, settings) as nodes:
+        await nodes.start(PATIENCE)
+        async with Target(plan.bootstrap, timeout=PATIENCE) as target:
+            for address in plan.bootstrap.split(","):
+                await settled(address)
+            await fill_tasks(target, "images", replicas=2)
+            admin = Admin(target.cluster)
+            before = (await admin.topic("images")).partitions[0].replicas
+            (absent,) = set(target.cluster.brokers).difference(before)
+            await nodes.processes[absent].kill()
+            await start_moves(target, [PartitionMove("images", 0, before, (before[0], absent))])
+            await until(partial(admin.topic, "images"), lambda topic: len(topic.partitions[0].replicas) == 3)
+            dead_letters = {DEAD_LETTER_TOPIC: "dlq.resize"}
+            planned = await plan_queue(target, "resize", ["images"], ToTime(EARLIEST), dead_letters)
+            assert (planned.new_topic_replicas, await admin.factor_to_follow("images")) == (2, 2)

@@ -15,7 +15,7 @@ from kraft.admin.operations.configs.changes import (
     plan_config_change,
 )
 from kraft.admin.operations.configs.reading import ConfigScope, resource_values
-from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.groups.listing import GroupDetails, find_group
 from kraft.admin.operations.groups.offsets import alter_share_offsets
 from kraft.admin.operations.groups.reset import ResetPlan, plan_reset
@@ -33,6 +33,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.offsets import LATEST
+from kraft.client.admin import Admin
 
 _OPEN: Final = {TAKES_DEAD_LETTERS: "true"}
 _LASTING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
@@ -145,7 +146,8 @@ async def _plan_settings(
         configs = _OPEN | _LASTING | room
         trial = await create_topic(target, dead_letter_topic, configs=configs, validate_only=True)
         served = await fetch_topics(target, names[1:])
-        most = max((len(topic.partitions[0].replicas) for topic in served), default=0)
+        with translated():
+            most = max([await Admin(target.cluster).target_factor(topic) for topic in served], default=0)
         replicas = most if most > (trial.replication_factor or most) else None
         return replace(
             plan, new_topic=dead_letter_topic, new_topic_configs=configs, new_topic_replicas=replicas
