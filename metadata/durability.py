@@ -53,6 +53,11 @@ def factor_to_follow(image: MetadataImage, partition: PartitionImage, *, default
     return factor if factor > default else -1
 
 
+def has_unchosen_min_isr(image: MetadataImage) -> bool:
+    """Whether the cluster's minimum is the 1 that each cluster stores by itself below level 18."""
+    return image.configs.cluster_defaults.get(MIN_ISR) == "1" and not allows(image, Level.SAFE_DEFAULTS)
+
+
 def first_min_isr(image: MetadataImage, replicas: int) -> int | None:
     """The `default_min_isr` of a topic that is created with so many replicas."""
     if replicas >= GROWN_REPLICAS and allows(image, Level.SAFE_DEFAULTS):

@@ -16,7 +16,7 @@ from metadata.controller.commands.restore_commands import (
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.controller.partitions.replica_moves import assignment_of
 from metadata.controller.topics.topics import MAX_PARTITIONS_PER_BATCH
-from metadata.durability import MIN_ISR
+from metadata.durability import MIN_ISR, has_unchosen_min_isr
 from metadata.image import MetadataImage, TopicImage
 from metadata.levels import CLUSTER_VERSION, FOUNDING, KRAFT_VERSION
 from metadata.records import (
@@ -30,6 +30,7 @@ from metadata.records import (
     MetadataRecord,
 )
 from metadata.serde import encode_record
+from metadata.topic_image import GROWN_REPLICAS
 from replication.backups.catalog import Catalog
 from replication.backups.fresh_ids import id_records
 
@@ -87,6 +88,9 @@ def backed_up_topic(image: MetadataImage, topic: TopicImage) -> BackedUpTopic:
     factor = max(
         topic.wanted_replicas, *(len(assignment_of(partition).target) for partition in topic.partitions)
     )
+    default_min_isr = topic.default_min_isr
+    if has_unchosen_min_isr(image) and factor >= GROWN_REPLICAS:
+        default_min_isr = 1  # the cluster's value is not restored, and the topic's minimum must not rise
     return BackedUpTopic(
         name=topic.name,
         source_topic_id=topic.topic_id,
@@ -95,7 +99,7 @@ def backed_up_topic(image: MetadataImage, topic: TopicImage) -> BackedUpTopic:
         configs=configs,
         origin=topic.origin,
         mirrored=topic.mirrored,
-        default_min_isr=topic.default_min_isr,
+        default_min_isr=default_min_isr,
     )
 
 
@@ -106,9 +110,7 @@ def _settings(image: MetadataImage) -> Iterator[MetadataRecord]:
     for (kind, resource), values in image.configs.by_resource.items():
         is_of_one_broker = kind is ConfigResourceType.BROKER and resource != CLUSTER_DEFAULT
         if kind is not ConfigResourceType.TOPIC and not is_of_one_broker:
-            kept = (
-                key for key in values if not key.startswith(_OF_THE_MACHINES) and not key.endswith(_THROTTLES)
-            )
+            kept = (key for key in values if _is_restored(image, key))
             yield from (ConfigRecord(kind, resource, key, values[key]) for key in kept)
     for entity, quotas in image.client_quotas.items():
         yield from (ClientQuotaRecord(entity, *quota) for quota in quotas.items())
@@ -122,6 +124,11 @@ def _settings(image: MetadataImage) -> Iterator[MetadataRecord]:
             if mirror.is_running
             else mirror
         )
+
+
+def _is_restored(image: MetadataImage, key: str) -> bool:
+    is_unchosen = key == MIN_ISR and has_unchosen_min_isr(image)
+    return not (is_unchosen or key.startswith(_OF_THE_MACHINES) or key.endswith(_THROTTLES))
 
 
 def _weight(topic: BackedUpTopic) -> int:

@@ -129,14 +129,14 @@ async def _change(session: Invocation, plan: FeaturePlan, *, unsafe: bool = Fals
         await _carry_out(session, [plan], plan, unsafe=unsafe)
 
 
-def _describe_rise(topics: Sequence[str]) -> str:
+def _describe_rise(topics: Sequence[str], minimum: int) -> str:
     names = ", ".join(topics[:_NAMED_TOPICS])
     if len(topics) > _NAMED_TOPICS:
         names += f" and {len(topics) - _NAMED_TOPICS:,} more topics, which `-o json` lists"
     return (
-        f"min.insync.replicas rises from 1 to 2 for {names}. Writes with acks=all then wait while only one "
-        "replica is in sync. To keep 1, set min.insync.replicas=1 on a topic, or for the cluster after the "
-        "upgrade."
+        f"min.insync.replicas rises from 1 to {minimum} for {names}. Writes with acks=all then wait while "
+        "fewer replicas are in sync. To keep 1, set min.insync.replicas=1 on a topic, or for the cluster "
+        "after the upgrade."
     )
 
 
@@ -151,7 +151,9 @@ async def _carry_out(
         session.warn(
             *(f"{plan.name} {plan.after} cannot be undone. {_FINAL_UPGRADES[plan.name]}" for plan in final)
         )
-    session.warn(*(_describe_rise(plan.rising_topics) for plan in plans if plan.rising_topics))
+    session.warn(
+        *(_describe_rise(plan.rising_topics, plan.rising_to) for plan in plans if plan.rising_topics)
+    )
     if session.proceeds(action, impact):
         await apply_feature_change(session.target, *plans)
         session.done(action)

@@ -1,14 +1,14 @@
 """The records that accompany a cluster's step to `Level.SAFE_DEFAULTS`; see `metadata.durability`.
 
 Below that level, each cluster stores a `min.insync.replicas`, which is 1 if nobody has set it. From that
-level on, a stored value is somebody's choice. So the step removes a 1 that the controller's file does not
-have. No topic's minimum changes by that: the minimums rise later, each by a record of its own.
+level on, a stored value is somebody's choice. So the step replaces a 1 by the value of the controller's file.
+If the file has none, the step removes the 1, and the topics' minimums rise later, each by its own record.
 """
 
 from collections.abc import Sequence
 
 from metadata.controller.decision import View
-from metadata.durability import MIN_ISR
+from metadata.durability import MIN_ISR, has_unchosen_min_isr
 from metadata.levels import CLUSTER_VERSION, FOUNDING, Level, allows
 from metadata.records import (
     CLUSTER_DEFAULT,
@@ -27,9 +27,9 @@ def with_safe_defaults(view: View, levels: Sequence[MetadataRecord]) -> list[Met
     records = [*levels]
     if allows(image, Level.SAFE_DEFAULTS) or not any(map(_reaches_level, levels)):
         return records
-    stored = image.configs.cluster_defaults.get(MIN_ISR)
-    if stored == "1" and MIN_ISR not in view.config.static:
-        records.append(ConfigRecord(ConfigResourceType.BROKER, CLUSTER_DEFAULT, MIN_ISR, None))
+    chosen = view.config.static.get(MIN_ISR)
+    if has_unchosen_min_isr(image) and chosen != "1":
+        records.append(ConfigRecord(ConfigResourceType.BROKER, CLUSTER_DEFAULT, MIN_ISR, chosen))
     if FOUNDING in image.features:  # the topics were created while the cluster waited for its last voter
         records += [
             TopicPlacementRecord(topic.topic_id, TopicOrigin.GROWING)

@@ -228,6 +228,24 @@ def test_finalizing_keeps_the_minimum_of_the_controllers_file():
     assert shape(cluster) == (3, 1)
 
 
+@pytest.mark.parametrize("in_file", [2, 3])
+def test_finalizing_replaces_the_stored_1_by_the_minimum_of_the_controllers_file(in_file):
+    cluster = plain(1, 2, 3, min_insync_replicas=str(in_file))
+    at_level(cluster, 17, ConfigRecord(BROKER, "", MIN_ISR, "1"))
+    cluster.topic("old", 1, 3)
+    finalize(cluster)
+    cluster.topic("t", 1)
+    assert shape(cluster) == shape(cluster, "old") == (3, in_file)
+
+
+def test_level_17_lowers_a_partition_to_one_replica_at_once():
+    cluster = plain(1, 2, 3)
+    at_level(cluster, 17)
+    cluster.topic("t", 1, 3)
+    reassign(cluster, 0, 2)
+    assert cluster.partition().replicas == (2,)
+
+
 def test_topics_from_before_a_new_clusters_last_voter_grow_too():
     cluster = plain(1, 2)
     at_level(cluster, 0, FeatureLevelRecord(FOUNDING, 1))
@@ -271,6 +289,23 @@ def test_a_topic_that_is_restored_to_one_machine_grows_without_stopping_writes()
     assert shape(cluster, "named") == (3, 1), "only one replica is in sync"
     cluster.rest()
     assert shape(cluster) == shape(cluster, "named") == (3, 2)
+
+
+@pytest.mark.parametrize(
+    ("level", "stored", "of_new_topics"), [(17, 1, 2), (17, 3, 3), (Level.SAFE_DEFAULTS.value, 1, 1)]
+)
+def test_a_restore_keeps_the_topics_minimums_and_only_a_chosen_one_of_the_cluster(
+    level, stored, of_new_topics
+):
+    source = plain(1, 2, 3)
+    at_level(source, level, ConfigRecord(BROKER, "", MIN_ISR, str(stored)))
+    source.topic("restored", 1, 3)
+    cluster = plain(1, 2, 3)
+    restore(cluster, source)
+    cluster.topic("t", 1)
+    cluster.rest()
+    assert shape(cluster, "restored") == (3, stored)
+    assert shape(cluster) == (3, of_new_topics)
 
 
 @pytest.mark.parametrize("brokers", [(1,), (1, 2, 3)])

@@ -10,7 +10,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kafkawire.versions.admin import UpgradeType
-from kraft.admin.operations.cluster.rising_minimums import SAFE_DEFAULTS_LEVEL, rising_topics
+from kraft.admin.operations.cluster.rising_minimums import SAFE_DEFAULTS_LEVEL, rising_minimums
 from kraft.admin.operations.errors import check, not_found
 from kraft.admin.operations.requests import ask_all, ask_controller, timeout_ms, wait_until_visible
 from kraft.admin.operations.target import Target
@@ -39,7 +39,7 @@ class FeatureList(msgspec.Struct, frozen=True):
 class FeaturePlan(msgspec.Struct, frozen=True):
     """A change of level that the controller has validated.
 
-    The `min.insync.replicas` of the `rising_topics` becomes 2 with this level.
+    The `min.insync.replicas` of the `rising_topics` becomes `rising_to` with this level.
     """
 
     name: str
@@ -47,6 +47,7 @@ class FeaturePlan(msgspec.Struct, frozen=True):
     after: int
     upgrade_type: UpgradeType
     rising_topics: tuple[str, ...] = ()
+    rising_to: int = 2
 
 
 async def list_features(target: Target) -> FeatureList:
@@ -104,7 +105,8 @@ async def plan_upgrade(target: Target) -> tuple[FeaturePlan, ...]:
 
 async def _with_rising_topics(target: Target, plan: FeaturePlan) -> FeaturePlan:
     if plan.name == "cluster.version" and plan.before < SAFE_DEFAULTS_LEVEL <= plan.after:
-        return replace(plan, rising_topics=await rising_topics(target))
+        rise = await rising_minimums(target)
+        return replace(plan, rising_topics=rise.topics, rising_to=rise.minimum)
     return plan
 
 

@@ -170,10 +170,10 @@ async def resource_values(
     )
 
 
-async def is_set_in_file(target: Target, topic: str, key: str) -> bool:
-    """Whether the responding broker's file has a default for a topic's key, even one that is overridden."""
+async def value_in_file(target: Target, topic: str, key: str) -> str | None:
+    """The default for a topic's key in the responding broker's file, even if it is overridden."""
     results = await _ask_in_parts(target, describe_request(ConfigScope.TOPIC, [topic], [key]))
-    return any(_synonym(entry, (_FILE,)) is not None for result in results for entry in result.configs)
+    return next((_synonym(entry, (_FILE,)) for result in results for entry in result.configs), None)
 
 
 async def _ask_in_parts(target: Target, request: DescribeConfigsRequest) -> list[_Result]:
