@@ -97,6 +97,7 @@ class LeaderRole:
         "in_sync",
         "is_isr_settled",
         "is_proposal_sent",
+        "is_survivor",
         "local_id",
         "maximal",
         "offline",
@@ -121,6 +122,8 @@ class LeaderRole:
         self.replicas: tuple[int, ...] = ()
         self.adding: tuple[int, ...] = ()
         """The replicas that a reassignment adds."""
+        self.is_survivor = False
+        """A reassignment removes all other replicas, once this leader proposes an ISR of itself alone."""
         self.eligible: tuple[int, ...] = ()
         self.offline: tuple[int, ...] = ()
         """The followers whose log directory has failed. Their last fetch says nothing about them."""
@@ -275,7 +278,7 @@ class LeaderRole:
         That is so if all records are committed and on all in-sync replicas. Other replicas need no check
         either: they join when they fetch, or when the metadata show their broker again.
         """
-        if not self.is_isr_settled or not isinstance(self._isr, CommittedIsr):
+        if not self.is_isr_settled or not isinstance(self._isr, CommittedIsr) or self.is_survivor:
             return False
         if self.followers and high_watermark < local_end:
             return False
@@ -283,6 +286,14 @@ class LeaderRole:
         for broker, follower in self.followers.items():
             if follower.end_offset < local_end and broker in members:
                 return False
+        return True
+
+    def proposes_to_stay_alone(self, now: float) -> bool:
+        """Move to PendingShrink if this leader is a survivor, even if no follower is in sync."""
+        isr = self.isr
+        if not self.is_survivor or not isinstance(isr, CommittedIsr) or now < self.retry_isr_at:
+            return False
+        self.isr = PendingShrink(isr, isr.members - {self.local_id})
         return True
 
     def proposes_to_remove(self, local_end: int, now: float, lag: float, hand_over_wait: float = 0.0) -> bool:

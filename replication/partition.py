@@ -256,10 +256,11 @@ class LocalReplica:
 
         An ISR never has two brokers of one machine (`metadata.machines`), so its size is its number of nodes.
         A proposed member does not count, because the controller may refuse that member. A leader that is left
-        alone syncs at once: it now has the only copy of the records that were committed before.
+        alone syncs at once: it now has the only copy of the records that were committed before. So does
+        a leader whose followers a reassignment is about to remove.
         """
         role = self.role
-        has_single_copy = isinstance(role, LeaderRole) and role.in_sync == 1
+        has_single_copy = isinstance(role, LeaderRole) and (role.in_sync == 1 or role.is_survivor)
         syncs_single_copy = has_single_copy and self.settings.syncs_single_copy
         self.awaits_syncs = self.settings.sync_before_acknowledging or syncs_single_copy
         self.sync_if_required()
@@ -299,8 +300,11 @@ class LocalReplica:
         role.eligible = image.elr
         role.offline = image.offline
         role.adding = image.adding
+        role.is_survivor = bool(image.removing) and {*image.replicas} - {*image.removing} == {self.local_id}
         role.assign(tuple(image.replicas), now)
         self._decide_on_syncs()
+        if role.proposes_to_stay_alone(now):
+            self.outbox.want_isr_change(self)
         self._advance_high_watermark(role, now)
 
     def _step_down(self, role: FollowerRole | OfflineRole) -> None:
@@ -674,9 +678,16 @@ class LocalReplica:
             self.outbox.want_isr_change(self)
 
     def isr_change(self, local_broker_epoch: int) -> IsrChange | None:
-        """The ISR change to send to the controller, or None if it is obsolete."""
+        """The ISR change to send to the controller, or None if it is obsolete or must wait for a sync.
+
+        A survivor's ISR of itself alone deletes the other copies, whatever its reason was. Its high watermark
+        may lag behind the previous leader's, so all records of earlier epochs count as committed.
+        """
         leader = self.role
         if not isinstance(leader, LeaderRole) or isinstance(leader.isr, CommittedIsr):
+            return None
+        deletes_copies = leader.is_survivor and leader.isr.proposed == {self.local_id}
+        if deletes_copies and self.durable_end() < max(self.high_watermark, leader.start_offset):
             return None
         leader.is_proposal_sent = True
         topic_id, index = self.key
@@ -953,7 +964,9 @@ class LocalReplica:
                 self.activity.note_idle_check(self, now)
             return
         lag = self.settings.replica_lag_time_max
-        if leader.proposes_to_remove(self.log.end_offset, now, lag, self.settings.hand_over_wait):
+        if leader.proposes_to_stay_alone(now) or leader.proposes_to_remove(
+            self.log.end_offset, now, lag, self.settings.hand_over_wait
+        ):
             self.outbox.want_isr_change(self)
         elif not isinstance(leader.isr, CommittedIsr) and now >= leader.retry_isr_at:
             leader.retry_isr_at = now + RETRY_ISR_AFTER  # the request or its reply may be lost
@@ -963,5 +976,8 @@ class LocalReplica:
     def synced(self, offset: int, now: float) -> None:
         """Record that all records below `offset` are synced."""
         self.log.synced_to(offset)
-        if isinstance(self.role, LeaderRole):
-            self._advance_high_watermark(self.role, now)
+        leader = self.role
+        if isinstance(leader, LeaderRole):
+            self._advance_high_watermark(leader, now)
+            if leader.is_survivor and not leader.is_proposal_sent:
+                self.outbox.want_isr_change(self)

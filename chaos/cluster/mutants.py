@@ -78,6 +78,10 @@ def _settle_without_copies(
     )
 
 
+def _needs_no_proof(*_: object) -> bool:
+    return True
+
+
 def _note_nothing(*_: object) -> None:
     return None
 
@@ -403,7 +407,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "last-good-replica-moved-away": Mutant(
         "a move of the autopilot ends before the new replica has the records",
-        ((election, "settled", _settle_without_copies),),
+        ((election, "settled", _settle_without_copies), (election, "_has_synced", _needs_no_proof)),
         scenarios.MOVING_SINGLES,
     ),
     "drained-replica-revived": Mutant(

@@ -171,6 +171,8 @@ class TopicRules(msgspec.Struct, frozen=True):
     """Whether all brokers report their log ends (see `best_copy`)."""
     gives_up_missing: bool = False
     """Whether the loss of a missing log directory counts as accepted."""
+    awaits_survivor: bool = False
+    """Whether all brokers can end a reassignment to a single replica (see `replica_moves`)."""
 
 
 class View:
@@ -264,4 +266,5 @@ class View:
             keeps_elr=keeps_elr,
             compares_logs=allows(self.image, Level.BEST_COPY),
             gives_up_missing=gives_up_missing,
+            awaits_survivor=allows(self.image, Level.SAFE_DEFAULTS),
         )

@@ -101,8 +101,8 @@ def _broken_by(
     if not _is_nested(new) and _is_nested(old):
         return "the leader is in sync, and in-sync and eligible replicas are distinct replicas"
     if new.has_leader and new.leader != old.leader and new.leader not in (*old.isr, *old.elr):
-        # The record that brings a new replica into the ISR may also remove the leader, which vouches for it.
-        is_successor = old.has_leader and old.leader not in new.replicas
+        # The record that brings a new replica into the ISR may also replace the leader, which vouches for it.
+        is_successor = old.has_leader and (old.leader not in new.replicas or old.leader in new.removing)
         if not is_successor and not new.recovering:
             return "a leader is elected from the in-sync or eligible replicas, or marked as unclean"
     for joining in set(new.isr).difference(old.isr):

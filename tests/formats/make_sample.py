@@ -118,6 +118,11 @@ async def _make(archive: Path) -> None:
             await _wait_for_one_broker(plan.bootstrap)
             async with ClusterClient(plan.bootstrap) as client:
                 await sample_cluster.reassign(client, "moved", [1])
+
+                async def has_moved() -> bool:
+                    return (await Admin(client).topic("moved")).partitions[0].replicas == (1,)
+
+                await PatientObserver(client).until(has_moved)
             await cluster.stop()
         await _return_alone(plan, cluster.secret)
         expected["stored"] = stored_state.describe(directory)

@@ -9,7 +9,7 @@ existing partitions follow these rules:
   neither in sync nor eligible.
 - A replica in a failed log directory is *offline*. It cannot lead, as if its broker were down.
 - A reassignment (KIP-455) completes when all added replicas are in sync. The removed replicas leave in the
-  same record.
+  same record. If a single replica stays, it must have synced its log (`replica_moves`).
 - The leader is elected from the ISR, else from the eligible replicas.
 - If both sets are empty, the partition waits until the last ISR member returns with its disk (`former_isr`).
   If the topic allows it, any replica with a log ends the wait. The best log is then elected (`best_copy`).
@@ -66,6 +66,7 @@ class Change(msgspec.Struct, frozen=True):
     by the leader. `assignment` holds the target replicas, or None if unchanged. `leader` is elected if it
     may lead and is in sync, or is eligible while no in-sync replica may lead. `offline` lists replicas whose
     log directory has just failed. `best_log` is the result of comparing the replicas' logs.
+    `is_proposed` means that the partition's leader has proposed `isr`.
     """
 
     isr: tuple[int, ...]
@@ -76,6 +77,7 @@ class Change(msgspec.Struct, frozen=True):
     leader: int = NO_LEADER
     offline: frozenset[int] = frozenset()
     best_log: int = NO_LEADER
+    is_proposed: bool = False
 
 
 class _State(NamedTuple):
@@ -103,7 +105,12 @@ def change_partition(
     """The record for `change`, or None if nothing changes. `brokers` is the state after the change."""
     # A reassignment is done in the record that makes its last new replica in-sync.
     wanted = change.assignment or assignment_of(partition)
-    assignment, isr = settled(*replaced_on_machines(wanted, change.isr, brokers.registered), rules.min_isr)
+    assignment, isr = replaced_on_machines(wanted, change.isr, brokers.registered)
+    survivor = assignment.survivor if rules.awaits_survivor else None
+    if survivor is None or _has_synced(survivor, partition, change):
+        assignment, isr = settled(assignment, isr, rules.min_isr)
+    elif survivor in isr:
+        change = replace(change, leader=survivor)
     change = replace(change, isr=isr, assignment=assignment)
     enough = min(rules.min_isr, len(assignment.replicas))
     before = _with_eligible(partition, change, assignment, enough)
@@ -118,7 +125,7 @@ def change_partition(
     else:
         state = _elect(partition, before, change, rules, brokers)
     if state.isr != isr:
-        state = _without_replaced(state, brokers, rules.min_isr)
+        state = _without_replaced(state, brokers, rules)
         enough = min(rules.min_isr, len(state.assignment.replicas))
     if not rules.keeps_elr and state.isr:
         state = state._replace(elr=())
@@ -141,6 +148,18 @@ def change_partition(
     return _record(topic_id, number, partition, state, brokers.epoch_floor)
 
 
+def _has_synced(survivor: int, partition: PartitionImage, change: Change) -> bool:
+    """Whether the change proves that the survivor has all committed records on its disk.
+
+    A proposal has the current partition epoch, so its leader knows that it is the survivor.
+    """
+    if not change.is_proposed:
+        return False
+    joins_as_new_copy = survivor in partition.adding and survivor not in partition.isr
+    stays_alone = survivor == partition.leader and change.isr == (survivor,)
+    return (joins_as_new_copy and survivor in change.isr) or stays_alone
+
+
 def _with_eligible(partition: PartitionImage, change: Change, assignment: ReplicaSets, enough: int) -> _State:
     """The partition with its new ISR and the resulting ELR."""
     isr = change.isr
@@ -152,9 +171,11 @@ def _with_eligible(partition: PartitionImage, change: Change, assignment: Replic
     return _State(isr, elr, partition.last_known_elr, partition.leader, recovery, assignment, ())
 
 
-def _without_replaced(state: _State, brokers: Brokers, min_isr: int) -> _State:
+def _without_replaced(state: _State, brokers: Brokers, rules: TopicRules) -> _State:
     """A leader from outside the ISR replaces old replicas, as a new member does. No other change may come."""
-    assignment, _ = settled(*replaced_on_machines(state.assignment, state.isr, brokers.registered), min_isr)
+    assignment, isr = replaced_on_machines(state.assignment, state.isr, brokers.registered)
+    if assignment.survivor is None or not rules.awaits_survivor:
+        assignment, _ = settled(assignment, isr, rules.min_isr)
     gone = set(state.assignment.replicas).difference(assignment.replicas)
     return state._replace(
         assignment=assignment,

@@ -64,6 +64,7 @@ def _decide_proposal(
         isr=tuple(member.broker_id for member in item.new_isr),
         election=Election.UNCLEAN if rules.unclean else Election.ONLINE,
         recovery=item.leader_recovery_state,
+        is_proposed=True,
     )
     return error, change_partition(item.topic_id, item.partition, partition, change, rules, brokers_of(view))
 

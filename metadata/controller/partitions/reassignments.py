@@ -103,13 +103,19 @@ def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> Partitio
     brokers = brokers_of(view)
     copies = with_copies(partition.former_isr, partition.replicas, brokers)
     complete = {*partition.isr, *partition.elr} or set(awaited_copies(partition, brokers) or copies[:1])
-    unclean = view.rules(entry.topic.name).unclean
+    rules = view.rules(entry.topic.name)
+    unclean = rules.unclean
     if complete and complete.isdisjoint(originals) and not unclean:
         raise KafkaError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"Unable to revert partition assignment for {entry.topic.name}:{entry.number} because it would "
             "require an unclean leader election.",
         )
+    added = tuple(sorted(set(partition.isr).difference(originals)))
+    leaves_survivor = len(originals) == 1 and originals[0] in partition.isr and bool(added)
+    if leaves_survivor and rules.awaits_survivor:
+        assignment = ReplicaSets((*originals, *added), removing=added)
+        return _changed(view, entry, Change(partition.isr, assignment=assignment))
     change = Change(
         tuple(replica for replica in partition.isr if replica in originals),
         Election.UNCLEAN if unclean else Election.ONLINE,

@@ -3,6 +3,10 @@
 A reassignment first adds the new replicas. The record that brings the last new replica into the ISR also
 removes the old replicas. An old replica leaves earlier if the new replica on its own machine is in sync. So a
 machine never counts twice towards `min.insync.replicas`.
+
+A committed record is on two nodes, or on a disk. So a reassignment to a single replica, the *survivor*, keeps
+the other replicas until the survivor has synced. A new replica syncs before it joins the ISR. Any other
+survivor becomes the leader, syncs, and then proposes an ISR of itself alone.
 """
 
 from typing import NamedTuple
@@ -31,6 +35,12 @@ class ReplicaSets(NamedTuple):
     def original(self) -> tuple[int, ...]:
         """The replicas if the reassignment is cancelled."""
         return _without(self.replicas, self.adding)
+
+    @property
+    def survivor(self) -> int | None:
+        """The only replica that stays, if all others are being removed."""
+        is_single = bool(self.removing) and len(self.target) == 1
+        return self.target[0] if is_single else None
 
 
 def assignment_of(partition: PartitionImage) -> ReplicaSets:

@@ -64,6 +64,8 @@ def error_of(machine: Machine, name: str = "t") -> ErrorCode:
 
 def reassign(machine: Machine, *replicas: int) -> ErrorCode:
     reply = machine.cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, replicas),)))
+    if len(replicas) == 1:  # that replica has synced
+        machine.cluster.alter_isr(machine.cluster.proposal(replicas))
     machine.settle()
     return reply.partitions[0].error_code
 

@@ -491,6 +491,9 @@ class Cluster(RuleBasedStateMachine):
                 now = self.image.topics.by_id[key[0]].partitions[key[1]]
                 self.copy(key, now, 0)
                 self.propose(key, now, self.caught_up(key, now))
+            now = self.image.topics.by_id[key[0]].partitions[key[1]]
+            if now.removing and now.target_factor == 1:  # the last replica leads, and has synced
+                self.propose(key, now, [])
         for entry in self.image.topics.partitions():
             assert entry.partition.adding == entry.partition.removing == (), entry
             assert set(entry.partition.isr) == set(entry.partition.replicas), entry

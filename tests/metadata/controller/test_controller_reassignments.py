@@ -72,6 +72,9 @@ def test_replicas_are_added_and_removed(wide: Any) -> None:
     wide.alter_isr(wide.proposal((1, 2, 3, 4)))
     assert moves(wide.partition()) == ((1, 2, 3, 4), (), ())
     assert reassign(wide, 2) is ErrorCode.NONE
+    syncing = wide.partition()
+    assert (syncing.removing, syncing.leader) == ((1, 3, 4), 2)
+    wide.alter_isr(wide.proposal((2,)))
     now = wide.partition()
     assert (moves(now), now.isr, now.leader) == (((2,), (), ()), (2,), 2)
 
