@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kraft.launch.development import NO_WAITS_FOR_SYNCS
 from kraft.launch.local_cluster import LocalCluster
 from tests.releases import RELEASES, ROOT
 
@@ -50,4 +51,5 @@ def old_twin(cluster: LocalCluster, site: Path) -> LocalCluster:
     path = f"PYTHONPATH={site}:{sysconfig.get_paths()['purelib']}"
     # `-S` keeps the checkout off the path.
     program = ("env", "PYTHONDONTWRITEBYTECODE=", path, sys.executable, "-S", "-P", "-m", "kraft")
-    return LocalCluster(cluster.plan, cluster.settings, lambda _: program, cluster.secret)
+    settings = {key: value for key, value in cluster.settings.items() if key not in NO_WAITS_FOR_SYNCS}
+    return LocalCluster(cluster.plan, settings, lambda _: program, cluster.secret)
