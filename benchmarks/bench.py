@@ -16,6 +16,7 @@ from benchmarks.machine import Cpu, CpuMeter
 from benchmarks.profiles import Profiles
 from interop.targets import Unavailable
 from kraft.launch.children import reserve_port
+from kraft.launch.development import NO_WAITS_FOR_SYNCS
 from kraft.launch.local_cluster import ClusterPlan, LocalCluster, NodePlan, plan_cluster
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "kraft-node"
@@ -96,7 +97,7 @@ class Bench:
     ) -> AsyncIterator[LocalCluster]:
         """As `cluster`, with the nodes that `plan` places in a directory."""
         with self.directory() as directory:
-            async with LocalCluster(plan(directory), settings) as cluster:
+            async with LocalCluster(plan(directory), {**NO_WAITS_FOR_SYNCS, **(settings or {})}) as cluster:
                 await cluster.start()
                 yield cluster
 

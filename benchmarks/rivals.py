@@ -103,7 +103,7 @@ async def running(
     commands = {}
     for node_id, home in homes.items():
         settings = _settings(node_id, ports, home) | dict(properties or {})
-        if nodes == 1:
+        if nodes == 1 and (python is None or _syncs_by_default(python)):
             settings |= _durability(is_kafka=jars is not None, syncs=syncs)
         if authority:
             settings |= {
@@ -181,6 +181,12 @@ def _settings(node_id: int, ports: Mapping[int, Mapping[str, int]], home: Path) 
         "share.coordinator.state.topic.replication.factor": str(len(ports)),
         "share.coordinator.state.topic.min.isr": str(min(2, len(ports))),
     }
+
+
+def _syncs_by_default(python: str) -> bool:
+    """Whether another install knows the setting. Releases before 0.22.0 never wait for a sync."""
+    program = "from kraft.launch.development import NO_WAITS_FOR_SYNCS"
+    return subprocess.run([python, "-P", "-c", program], capture_output=True, check=False).returncode == 0
 
 
 def _durability(*, is_kafka: bool, syncs: bool) -> dict[str, str]:

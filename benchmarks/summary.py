@@ -163,9 +163,8 @@ def markdown(results: Mapping[str, Result]) -> str:
     compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]
     loads = _compared_loads(results)
     parts = ["## Loads beside Apache Kafka", *_table_of_loads(loads)] if loads else []
-    parts += _where_else_kafka_is_better(
-        results, [each for _, row in loads.values() for each in row.values()]
-    )
+    others = {name: result for name, result in results.items() if name != "single_copy"}  # has its own table
+    parts += _where_else_kafka_is_better(others, [each for _, row in loads.values() for each in row.values()])
     machines = dict.fromkeys(result.machine for result in compared)
     for table in TABLES:
         result = results.get(table.benchmark)
