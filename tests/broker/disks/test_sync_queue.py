@@ -15,9 +15,12 @@ class Disk:
     """Each sync lasts until the test ends it."""
 
     def __init__(self):
+        self.seconds = 0.01
         self.begun = []
         self.running = []
-        self.queue = SyncQueue(self.sync, width=WIDTH, logs_per_sync=LOGS_PER_SYNC)
+        self.queue = SyncQueue(
+            self.sync, width=WIDTH, logs_per_sync=LOGS_PER_SYNC, sync_seconds=lambda: self.seconds
+        )
 
     async def sync(self, logs):
         self.begun.append(list(logs))
@@ -51,6 +54,15 @@ async def test_requests_during_a_sync_share_the_next_sync_and_delay_no_other_log
     disk.running[-1].set()
     await until(lambda: len(disk.queue._idle_workers) == WIDTH)
     assert disk.begun == [["a"], ["b"], ["a"]]
+
+
+@pytest.mark.parametrize(("seconds", "syncs"), [(0.01, [["a"], ["b"]]), (0.0001, [["a", "b"]])])
+async def test_logs_share_a_thread_only_on_a_fast_disk(disk, seconds, syncs):
+    disk.seconds = seconds
+    disk.queue.add("a")
+    disk.queue.add("b")
+    await disk.until_begun(len(syncs))
+    assert disk.begun == syncs
 
 
 async def test_logs_beyond_the_limits_wait_in_order(disk):

@@ -99,7 +99,10 @@ class Durability(Part):
         lanes = [SyncLane(path, is_awaited) for path in directories.paths for is_awaited in (True, False)]
         self._queues = {
             lane: SyncQueue(
-                partial(syncs.sync_in_lane, lane), width=lane.width, logs_per_sync=lane.logs_per_sync
+                partial(syncs.sync_in_lane, lane),
+                width=lane.width,
+                logs_per_sync=lane.logs_per_sync,
+                sync_seconds=partial(syncs.sync_seconds, lane.path),
             )
             for lane in lanes
         }

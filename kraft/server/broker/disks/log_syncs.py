@@ -96,6 +96,7 @@ class LogSyncs:
         self._on_synced = on_synced
         self._on_failure = on_failure
         self._lanes: dict[SyncLane, asyncio.Semaphore] = {}
+        self._sync_seconds: dict[str, float] = {}
         self._in_flight: dict[asyncio.Future[None], _RunningSync] = {}
         self._failure_takers: dict[asyncio.Future[Any], set[str]] = {}
         """The running and the failed write-backs and syncs of changes, with the directories of their logs."""
@@ -228,8 +229,9 @@ class LogSyncs:
         files = (
             self._directories.placement.take_unsynced_directories(replica.log for replica in ends) + log_files
         )
-        work = self._stalls.begin(parent_of(next(iter(ends)).log.directory))
-        sync_all = _sync_all if volume is None else partial(self._sync_volume, volume)
+        path = parent_of(next(iter(ends)).log.directory)
+        work = self._stalls.begin(path)
+        sync_all = partial(self._sync_timed, path) if volume is None else partial(self._sync_volume, volume)
         syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
         syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
         self._in_flight[syncing] = _RunningSync(frozenset(ends), asyncio.Event())
@@ -242,6 +244,16 @@ class LogSyncs:
             self._in_flight.pop(syncing).has_ended.set()
         for fetcher in self._replicas.synced(ends, self._clock.monotonic()):
             self._on_synced(fetcher)
+
+    def sync_seconds(self, path: str) -> float:
+        """The time that the latest sync in a log directory took for each file."""
+        return self._sync_seconds.get(path, 0.0)
+
+    def _sync_timed(self, path: str, files: Sequence[Syncable], work: DiskWork) -> None:
+        """Runs in a thread."""
+        began = self._clock.monotonic()
+        _sync_all(files, work)
+        self._sync_seconds[path] = (self._clock.monotonic() - began) / len(files)
 
     def _sync_volume(self, path: str, files: Sequence[Syncable], work: DiskWork) -> None:
         """Sync the files one by one only if the volume's sync has missed any. Runs in a thread."""

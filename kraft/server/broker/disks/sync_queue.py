@@ -11,14 +11,29 @@ from itertools import islice
 
 from replication.partition import LocalReplica
 
+SHARED_TRIP = 0.004
+"""Seconds of syncs that one thread does in a row although other threads are idle.
+
+On a fast disk, a trip to a thread costs more than the sync.
+"""
+
 
 class SyncQueue:
-    """Runs up to `width` calls of `sync` at a time, each for at most `logs_per_sync` logs."""
+    """Runs up to `width` calls of `sync` at a time, each for at most `logs_per_sync` logs.
+
+    `sync_seconds` gives the time that the disk has recently needed for one log.
+    """
 
     def __init__(
-        self, sync: Callable[[Sequence[LocalReplica]], Awaitable[None]], *, width: int, logs_per_sync: int
+        self,
+        sync: Callable[[Sequence[LocalReplica]], Awaitable[None]],
+        *,
+        width: int,
+        logs_per_sync: int,
+        sync_seconds: Callable[[], float],
     ) -> None:
         self._sync = sync
+        self._sync_seconds = sync_seconds
         self._width = width
         self._logs_per_sync = logs_per_sync
         self._waiting: dict[LocalReplica, None] = {}
@@ -56,7 +71,9 @@ class SyncQueue:
     def _take_share(self) -> list[LocalReplica]:
         """Take one worker's part of the waiting logs, and wake another worker for the rest."""
         free_workers = len(self._idle_workers) + 1
-        count = min(math.ceil(len(self._waiting) / free_workers), self._logs_per_sync)
+        even_share = math.ceil(len(self._waiting) / free_workers)
+        quick_share = int(SHARED_TRIP / max(self._sync_seconds(), SHARED_TRIP / self._logs_per_sync))
+        count = min(max(even_share, quick_share), self._logs_per_sync)
         replicas = list(islice(self._waiting, count))
         for replica in replicas:
             del self._waiting[replica]
