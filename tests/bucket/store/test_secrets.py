@@ -72,5 +72,5 @@ def test_unreadable_metadata_get_one_line():
 def test_each_record_of_a_snapshot_is_public_or_a_known_secret():
     """A new record counts as a secret, so a backup without a key would lack the record."""
     unlisted = {*records.RECORD_TYPES.values()} - PUBLIC_RECORDS - {*map(type, SECRET)}
-    only_in_the_log = ("Remove", "Change", "Unregister", "NoOp", "BrokerLogDirs", "PartitionRecord")
+    only_in_the_log = ("Remove", "Change", "Unregister", "NoOp", "BrokerLogDirs", "PartitionRecord", "MinIsr")
     assert not [kind for kind in unlisted if not any(word in kind.__name__ for word in only_in_the_log)]

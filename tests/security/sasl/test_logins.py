@@ -138,7 +138,7 @@ async def test_the_leftovers_of_a_stranger_are_not_appended(start: Any, before: 
     member.writer.write(produce(b"x") * 3)
     member.writer.write_eof()
     await member.rest()
-    assert await end_offset(observer) == 3
+    assert await until(lambda: end_offset(observer), lambda end: end >= 3) == 3
 
 
 async def test_bad_input_closes_the_connection_with_one_line(start: Any, logged: Any) -> None:
