@@ -94,7 +94,7 @@ def test_a_muted_client_that_leaves_is_noticed_and_loses_no_record(
         leaving.send_produce([(topic, 0, batch(b"%1000d" % number))], acks=0)
     eventually(lambda: metric(broker, "kraft_quota_muted_connections"))
     reader = connect()
-    assert len(reader.read(topic)) == 1
+    assert len(eventually(lambda: reader.read(topic))) == 1
     leaving.socket.shutdown(socket.SHUT_WR)
     assert leaving.is_closed()
     assert reader.fetch_one(topic, 0, min_bytes=50 * 1060, max_wait_ms=10_000).high_watermark == 50

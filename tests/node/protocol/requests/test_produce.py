@@ -12,6 +12,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import BATCH_OVERHEAD, build_batch
+from tests.waiting import eventually
 
 MAGIC_AT = 16
 CRC_AT = 17
@@ -141,7 +142,8 @@ def test_acks_0_gets_no_response_and_keeps_the_order(wire: Any, topic: str, batc
     answered = [wire.produced(wire_number)[0].base_offset for wire_number in range(1, 21, 2)]
     assert answered == list(range(0, 20, 2))
     assert wire.response(ApiKey.API_VERSIONS, 1, number).error_code == ErrorCode.NONE
-    assert [record.value for record in wire.read(topic)] == [b"%d" % index for index in range(20)]
+    stored = eventually(lambda: wire.read(topic), lambda records: len(records) >= 20)
+    assert [record.value for record in stored] == [b"%d" % index for index in range(20)]
 
 
 def test_acks_0_that_fails_closes_the_connection(connect: Any, unharmed: str, batch: Batch) -> None:
