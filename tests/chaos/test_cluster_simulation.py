@@ -295,7 +295,7 @@ def test_a_seed_that_is_no_number_is_one_line(option: tuple[str, str], seed: str
     [
         (
             ("sim", "--layer", "nothing"),
-            "'nothing' is not one of cluster, damage, losses, operations, replication, quorum",
+            "'nothing' is not one of cluster, damage, defaults, losses, operations, replication, quorum",
         ),
         (("sim", "--histories", "0"), "'--histories'"),
         (("sim", "--trace", "--histories", "3"), "for one history"),

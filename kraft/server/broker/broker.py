@@ -555,7 +555,9 @@ class BrokerServer:
 
         # The parts that the node, its status and its metrics use.
         self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
-        self._clients = ClientService(self.context, self._coordination.producer_ids, network.clients)
+        self._clients = ClientService(
+            self.context, self._coordination.producer_ids, network.clients, self._maintenance.durability.syncs
+        )
         self.dispatcher = self._clients.dispatcher
         self.listeners = self._clients.listeners
         self.fetch_sessions = self._clients.fetch_sessions

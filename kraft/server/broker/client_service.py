@@ -11,6 +11,7 @@ from kraft.server.broker.access.gate import PermissionGate
 from kraft.server.broker.access.permissions import PERMISSIONS
 from kraft.server.broker.access.stored_acls import check_stored_acls
 from kraft.server.broker.context import BrokerContext
+from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.handlers import frame_handlers, message_handlers
 from kraft.server.broker.handlers.cluster.api_versions import api_versions
 from kraft.server.broker.handlers.records.fetch import FetchHandler
@@ -29,6 +30,7 @@ from kraft.server.config.model import PublishedPort
 from kraft.server.config.values import SecurityProtocol
 from kraft.server.security.sasl.authenticator import Authenticator
 from kraft.server.stepping.log_waits import until_ready
+from logstore.disk.storage import StorageError
 from metadata.delta import MetadataDelta
 
 WRITES_TIMEOUT = 5.0
@@ -50,8 +52,11 @@ class ClientService(Part):
 
     runs_from = Stage.SERVING
 
-    def __init__(self, context: BrokerContext, producer_ids: ProducerIds, security: ClientSecurity) -> None:
+    def __init__(
+        self, context: BrokerContext, producer_ids: ProducerIds, security: ClientSecurity, syncs: LogSyncs
+    ) -> None:
         self._context = context
+        self._syncs = syncs
         configuration = context.configuration
         clock = context.clock
         audit = context.rights.audit
@@ -114,9 +119,25 @@ class ClientService(Part):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WRITES_TIMEOUT):
                 await self._finish_writes()
+                await self._finish_syncs()
         await self.listeners.close()
         self._context.quotas.connection_rates.close()
         self._context.rights.audit.flush()
+
+    async def _finish_syncs(self) -> None:
+        """Sync the logs whose stored batches wait for that, so that their producers get a response too."""
+        waiting = [
+            replica for replica in self._context.replicas if replica.awaits_syncs and replica.purgatory
+        ]
+        if not waiting:
+            return
+        for connection in self.listeners.connections:
+            connection.pause(Pause.STOPPING)
+        try:
+            await self._syncs.sync(waiting)
+        except StorageError as error:
+            self._context.on_storage_failure(error)
+        await asyncio.sleep(_RESPONSE_PAUSE)
 
     async def _finish_writes(self) -> None:
         """Start no more requests, and wait for the batches that threads are writing.
