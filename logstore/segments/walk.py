@@ -269,6 +269,12 @@ class _Walk:
         if not check_crc(data, 0, header):
             return None
         has_new_epoch = epoch > self.epoch and epoch != known
+        if (
+            has_new_epoch
+            and known == self.epoch != NO_EPOCH
+            and self._begins_later(epoch, header.base_offset)
+        ):
+            return None
         if has_new_epoch or header.base_offset > self._offset:
             successor = yield from self._successor_at(position + header.size)
             if not self._may_rise(header, successor, has_new_epoch=has_new_epoch, follows_hole=follows_hole):
@@ -277,6 +283,12 @@ class _Walk:
             return Batch(position, header, control_of(data, 0, header), data, False)
         except KafkaError:
             return None
+
+    def _begins_later(self, epoch: int, offset: int) -> bool:
+        """Whether the checkpoint has this epoch behind `offset`. An epoch has one start, synced or not."""
+        return any(
+            entry.epoch == epoch and entry.start_offset > offset for entry in self._facts.epochs.entries
+        )
 
     def _may_rise(
         self, header: BatchHeader, successor: BatchHeader | None, *, has_new_epoch: bool, follows_hole: bool
