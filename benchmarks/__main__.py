@@ -54,7 +54,6 @@ MEASURED = (
     "tiered_reads",
     "beside_kafka",
     "broker_loads",
-    "single_copy",
 )
 ADMIN = (
     "record_filter",
