@@ -54,6 +54,7 @@ MEASURED = (
     "tiered_reads",
     "beside_kafka",
     "broker_loads",
+    "single_copy",
 )
 ADMIN = (
     "record_filter",

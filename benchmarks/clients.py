@@ -156,16 +156,6 @@ def require_stored(bootstrap: str, topic: str, partitions: int, sent: int) -> No
         raise ClientFailedError(f"{sum(ends)} of {sent} records were stored")
 
 
-def end_offset(bootstrap: str, topic: str) -> int:
-    """The offset after the last record of partition 0."""
-    consumer = Consumer({**quiet(bootstrap), "group.id": "benchmark"})
-    try:
-        _, high = consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=10)
-        return int(high)
-    finally:
-        consumer.close()
-
-
 def first_record(bootstrap: str, replicas: int) -> None:
     """Create a topic and produce one record to it."""
     admin = AdminClient(quiet(bootstrap))

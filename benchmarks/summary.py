@@ -32,6 +32,17 @@ SUITES = Table(
     },
 )
 
+SINGLE_COPY_LOADS = (
+    "one waiting producer",
+    "20 waiting producers, one partition",
+    "20 waiting producers, 30 partitions",
+    "a request for each record",
+    "keys on 100 partitions",
+    "bulk produce",
+    "commits of ten offsets",
+    "small transactions",
+)
+
 TABLES = (
     Table(
         "Start, memory and failover",
@@ -42,6 +53,18 @@ TABLES = (
             "3 replicas: start to the first record": "three nodes: from the start to the first record",
             "3 replicas: idle memory": "three nodes: idle memory of all",
             "after its leader is killed, median": "a producer's wait after its leader is killed",
+        },
+    ),
+    Table(
+        "A single node that syncs",
+        "single_copy",
+        {
+            **{f"synced, {load}: rate": f"both sync: {load}" for load in SINGLE_COPY_LOADS},
+            **{f"slow sync, {load}: rate": f"a sync takes 2 ms: {load}" for load in SINGLE_COPY_LOADS},
+            **{
+                f"default settings, {load}: rate": f"Kafka's default, without syncs: {load}"
+                for load in SINGLE_COPY_LOADS
+            },
         },
     ),
     replace(SUITES, rows={**SUITES.rows, "KIP-848 group": "a second member joins a KIP-848 group"}),
@@ -140,9 +163,8 @@ def markdown(results: Mapping[str, Result]) -> str:
     compared = [results[name] for name in (LOADS, "beside_kafka") if name in results]
     loads = _compared_loads(results)
     parts = ["## Loads beside Apache Kafka", *_table_of_loads(loads)] if loads else []
-    parts += _where_else_kafka_is_better(
-        results, [each for _, row in loads.values() for each in row.values()]
-    )
+    others = {name: result for name, result in results.items() if name != "single_copy"}  # has its own table
+    parts += _where_else_kafka_is_better(others, [each for _, row in loads.values() for each in row.values()])
     machines = dict.fromkeys(result.machine for result in compared)
     for table in TABLES:
         result = results.get(table.benchmark)

@@ -8,6 +8,7 @@ from benchmarks.figures import BEHIND, Figure, Spread, shown
 
 SUBJECTS = {
     "broker_loads": "Loads beside a warm Apache Kafka",
+    "single_copy": "A single node that syncs",
     "beside_kafka": "Beside Apache Kafka",
     "suites": "Small test suites beside Apache Kafka",
     "cold_reads": "Beside a reader of cold records",

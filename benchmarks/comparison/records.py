@@ -22,6 +22,7 @@ BACKLOG_AGE = 2.0
 """Seconds after which kraft-node verifies batches at each read."""
 BY_KEY = -1
 """The partition with which the client chooses one by the record's key."""
+IDEMPOTENT = {"enable.idempotence": True}
 WITHOUT_BATCHES = {
     "linger.ms": 0,
     "batch.num.messages": 1,
@@ -93,6 +94,21 @@ def request_for_each(side: Side) -> contextlib.AbstractContextManager[Turn]:
     """Records of 100 bytes without batching, with up to 500 requests in flight."""
     settings = WITHOUT_BATCHES | {"queue.buffering.backpressure.threshold": 500}
     return _producing(side, side.new_topic(), 10_000, 100, settings)
+
+
+def idempotent_request_for_each(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """The same with idempotence, which allows five requests in flight."""
+    return _producing(side, side.new_topic(), 1000, 100, WITHOUT_BATCHES | IDEMPOTENT)
+
+
+def keys_on_many_partitions(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """Records of 100 bytes, which their keys spread over 100 partitions."""
+    return _producing(side, side.new_topic(100), 100_000, 100, IDEMPOTENT, has_keys=True, partitions=100)
+
+
+def idempotent_bulk(side: Side) -> contextlib.AbstractContextManager[Turn]:
+    """As `bulk_produce`, with idempotence."""
+    return _producing(side, side.new_topic(), BULK_RECORDS, BULK_SIZE, IDEMPOTENT)
 
 
 def bulk_produce(side: Side) -> contextlib.AbstractContextManager[Turn]:
