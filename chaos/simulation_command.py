@@ -27,6 +27,7 @@ from chaos.simulation.layers import (
     run_plan_in_worker,
     run_seeds,
 )
+from kafkawire.shell_words import shell_safe
 from kraft.process.complaints import MISUSE, complain
 from kraft.system import posix
 
@@ -169,8 +170,9 @@ def _print_result(console: Console, layer: str, plan: Plan, outcome: LayerResult
         console.print(f"seed {outcome.seed} held, trace {outcome.trace:08x}")
         return 0
     console.print(f"seed {outcome.seed} FAILED: {outcome.problem}")
-    chosen = "" if layer == "cluster" else f"--layer {layer} "
-    console.print(f"  replay: kraft chaos sim {chosen}{plan.arguments()}")
+    chosen = [] if layer == "cluster" else ["--layer", layer]
+    replay = shell_safe(t"kraft chaos sim {chosen} {plan.arguments().split()}")
+    console.print(f"  replay: {replay}")
     return 1
 
 

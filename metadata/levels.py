@@ -10,6 +10,7 @@ from types import MappingProxyType
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shell_words import shell_safe
 from kafkawire.versions.features import FEATURES
 from metadata.image import MetadataImage
 from metadata.records import SupportedFeature
@@ -154,7 +155,9 @@ def require_share_groups(image: MetadataImage) -> None:
         require(image, Level.QUEUES, "A share group")
         raise KafkaError(
             ErrorCode.UNSUPPORTED_VERSION,
-            f"{SHARE_VERSION} 0 turns share groups off. Run `kraft features upgrade {SHARE_VERSION}`.",
+            shell_safe(
+                t"{SHARE_VERSION} 0 turns share groups off. Run `kraft features upgrade {SHARE_VERSION}`."
+            ),
         )
 
 

@@ -21,6 +21,7 @@ from chaos.harness.trial import run_chaos
 from chaos.report.writing import ReportError
 from chaos.soak.command import run_soak
 from chaos.soak.options import parse_soak_options
+from kafkawire.shell_words import shell_safe
 from kraft.process.complaints import MISUSE, complain
 
 RECORDS_A_SECOND = 500
@@ -145,9 +146,9 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
     workloads = parse_workloads(text.workload)
     nemeses = choose(text.nemesis, controllers, brokers, store, workloads)
     records = int(duration * RECORDS_A_SECOND) if records is None else records
-    command = (
-        f"kraft chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {duration_text} "
-        f"--every {text.every} --seed {seed} --records {records} --workload {text.workload}"
+    command = shell_safe(
+        t"kraft chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {duration_text} "
+        t"--every {text.every} --seed {seed} --records {records} --workload {text.workload}"
     )
     command += "" if text.failovers is None else f" --failovers {text.failovers}"
     command += " --secure" if text.secure else ""

@@ -20,6 +20,7 @@ from cli.frame.connection import ConnectionOptions
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Fields, Remark, Styled, Table
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, not_found
 from kraft.admin.operations.name_patterns import matching
 from kraft.admin.operations.target import Target
@@ -171,7 +172,7 @@ async def alter(
         kept = before.client_settings
         for key in canonical(dict.fromkeys(unset or (), "")):
             if kept.pop(key, None) is None:
-                raise not_found("setting", key, kept, f"See `kraft context describe {name}`.")
+                raise not_found("setting", key, kept, shell_safe(t"See `kraft context describe {name}`."))
         context = _successor(before, context_of(name, kept | given), colour, protected)
         Target(context.client_settings)  # checks the settings
         stored.put(context)

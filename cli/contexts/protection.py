@@ -7,6 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cli.contexts.store import ClusterContext, editing_contexts, load_contexts
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.target import Target
 from kraft.client.cluster import parse_bootstrap
 
@@ -44,7 +45,7 @@ def check_cluster_id(context: ClusterContext, target: Target) -> list[str]:
     if context.cluster_id is None:
         remember_cluster_id(context, target)
         return []
-    advice = f"If the cluster was replaced, run `kraft context alter {context.name} --protected`."
+    advice = shell_safe(t"If the cluster was replaced, run `kraft context alter {context.name} --protected`.")
     return [f"{context.name} is cluster {context.cluster_id}, but its address leads to {reached}. {advice}"]
 
 

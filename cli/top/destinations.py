@@ -21,6 +21,7 @@ from cli.top.views.mirrors import MirrorsView, MirrorView
 from cli.top.views.nodes import ElectionsView, NodesView
 from cli.top.views.queues import QueuesView, QueueView
 from cli.top.views.topics import PartitionsView, TopicsView
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import invalid, suggestion
 from kraft.admin.operations.watching.watcher import ClusterWatcher
 
@@ -65,7 +66,9 @@ def command_words(words: Sequence[str]) -> Sequence[str]:
     words = (words[1:] if words[0] == "kraft" else words) or ["--help"]
     first = words[0]
     if first in _OWN_TERMINAL:
-        raise invalid(f"`kraft {first}` runs until it is stopped", "Start it in another terminal.")
+        raise invalid(
+            shell_safe(t"`kraft {first}` runs until it is stopped"), "Start it in another terminal."
+        )
     if first in DETAILS:
         raise invalid(f"the view {first} takes one name", f"Write it like :{first} NAME.")
     if first not in (*_COMMANDS, "--help"):

@@ -173,7 +173,8 @@ class TopNavigator:
             else:
                 self.notice = "Nothing was changed."
 
-        advice = [f"kraft {''.join(command).strip()}", consequence]
+        typed_line = "".join(command).strip()  # has the user's own quotes
+        advice = [" ".join(("kraft", typed_line)), consequence]
         self.input = InputLine("Run this command? [y/N] ", decide, advice=advice)
 
     def run(self, command: CommandDraft, plans: dict[str, object] | None = None) -> None:

@@ -3,6 +3,8 @@
 from enum import Enum
 from typing import NamedTuple
 
+from kafkawire.shell_words import shell_safe
+
 
 class ObstacleKind(Enum):
     """The value is the sentence for operators."""
@@ -14,17 +16,14 @@ class ObstacleKind(Enum):
     )
     NO_REPLICA_UP = (
         "Broker {broker} keeps {partitions} with no replica on a running broker. Start the brokers of "
-        "{example}, or discard all records: `kraft reassign plan --drain {broker} --execute`, and then "
+        "{example}, or discard all records: `{reassign}`, and then "
         "`kraft elect --unclean --execute`."
     )
     NO_TARGET = (
         "Broker {broker} keeps {partitions}: no other broker that is up has room for another replica. "
         "Add a broker."
     )
-    PLACED = (
-        "Broker {broker} keeps {partitions}, which were assigned manually. "
-        "Move them with `kraft brokers drain {broker} --placed`."
-    )
+    PLACED = "Broker {broker} keeps {partitions}, which were assigned manually. Move them with `{drain}`."
     MOVED_BY_USER = "Broker {broker} keeps {partitions} until a user's reassignment ends."
     MIN_ISR = (
         "A move of {partitions} would stop writes, since min.insync.replicas exceeds the replicas. "
@@ -63,5 +62,9 @@ class Obstacle(NamedTuple):
         noun = "partitions" if self.times > 2 else "partition"
         more = f" and {self.times - 1:,} more {noun}" if self.times > 1 else ""
         return self.kind.value.format(
-            broker=self.node_id, partitions=self.example + more, example=self.example
+            broker=self.node_id,
+            partitions=self.example + more,
+            example=self.example,
+            reassign=shell_safe(t"kraft reassign plan --drain {self.node_id} --execute"),
+            drain=shell_safe(t"kraft brokers drain {self.node_id} --placed"),
         )

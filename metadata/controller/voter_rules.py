@@ -10,6 +10,7 @@ from uuid import UUID
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shell_words import shell_safe
 from metadata.autopilot.votes import quorum_size
 from metadata.levels import KRAFT_VERSION
 from metadata.records import ControllerMark, ControllerMarkRecord
@@ -148,5 +149,8 @@ def _check_dynamic(roster: Roster) -> None:
     if not roster.is_dynamic:
         raise KafkaError(
             ErrorCode.UNSUPPORTED_VERSION,
-            f"The quorum is static while {KRAFT_VERSION} is 0. Run `kraft features upgrade {KRAFT_VERSION}`.",
+            shell_safe(
+                t"The quorum is static while {KRAFT_VERSION} is 0. "
+                t"Run `kraft features upgrade {KRAFT_VERSION}`."
+            ),
         )

@@ -2,6 +2,7 @@
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorState
+from kafkawire.shell_words import shell_safe
 from logstore.log import Log
 from metadata.records import MirroredTopicRecord
 
@@ -12,7 +13,9 @@ def read_only_error(topic: str, mirrored: MirroredTopicRecord) -> KafkaError:
         return KafkaError(ErrorCode.NOT_ENOUGH_REPLICAS, f"topic {topic!r} is being promoted")
     return KafkaError(
         ErrorCode.POLICY_VIOLATION,
-        f"topic {topic!r} is mirrored, and read-only until `kraft mirrors promote {mirrored.mirror}`",
+        shell_safe(
+            t"topic {topic!r} is mirrored, and read-only until `kraft mirrors promote {mirrored.mirror}`"
+        ),
     )
 
 

@@ -14,6 +14,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kafkawire.private.backups import RESTORE_TOPIC, RestorePoint, RestoreTopic
 from kafkawire.private.restore_points import KeptPoint, PointChoice, PointQuery
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.backups.changes import OnLook, create_restore_point, wait_until_restored
 from kraft.admin.operations.backups.kept import keep_point, kept_points, release_point, require_kept
 from kraft.admin.operations.backups.points import BrokerReader, PointReader, Verification, verify_point
@@ -300,8 +301,10 @@ async def _require_kept_copy(reader: PointReader, choice: PointChoice, name: str
         raise OperationError(
             FailureKind.NOT_FOUND,
             f"the kept point {name} has lost its catalog",
-            f"Restore point {catalog.number} has not expired yet, so you can keep it again: "
-            f"`kraft backups keep NEW_NAME --at {catalog.number} --execute`.",
+            shell_safe(
+                t"Restore point {catalog.number} has not expired yet, so you can keep it again: "
+                t"`kraft backups keep NEW_NAME --at {catalog.number} --execute`."
+            ),
         )
 
 

@@ -8,6 +8,7 @@ from cli.commands.topics.topic_views import records_cell
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count, size
 from kafkawire.private.backups import BackupStatus, RestoredTopic, RestorePoint, TopicInBucket
 from kafkawire.private.restore_points import Damage, KeptPoint, PointContent, PointList
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.backups.points import Verification
 from kraft.admin.operations.backups.repair import RepairReport
 from kraft.admin.operations.backups.status import ENDED_LINES, TURN_ON, problem_lines, summary_of
@@ -216,7 +217,9 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
         yield from _damages(in_tables)
         yield from ("", "Put a copy of each file back, or restore the topic from an earlier point.")
         yield "Or rebuild the table, without the rows whose records are no longer in the topic:"
-        yield from sorted({f"  kraft iceberg drop {damage.topic} --execute" for damage in in_tables})
+        yield from sorted(
+            {shell_safe(t"  kraft iceberg drop {damage.topic} --execute") for damage in in_tables}
+        )
     if lost := [damage for damage in report.lost if not damage.is_in_table]:
         yield Heading("These records were only in the bucket")
         yield from _damages(lost)
@@ -224,7 +227,9 @@ def repair(report: RepairReport, *, is_preview: bool) -> Iterator[Block]:
         for (topic, partition), end in {
             (damage.topic, damage.partition): damage.end_offset for damage in lost
         }.items():
-            yield f"  kraft topics truncate {topic} --partition {partition} --before-offset {end} --execute"
+            yield shell_safe(
+                t"  kraft topics truncate {topic} --partition {partition} --before-offset {end} --execute"
+            )
         yield "  kraft backups repair --execute"
 
 
@@ -271,9 +276,9 @@ def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
 
 def grace_note(name: str, grace_ms: int) -> str:
     """The time for which a restored topic keeps old records. The plan does not know whether it has any."""
-    return (
-        f"Records that are older than retention.ms expire {format_duration(grace_ms)} after the restore. "
-        f"To keep them, run `kraft configs set --topic {name} retention.ms=-1` before then."
+    return shell_safe(
+        t"Records that are older than retention.ms expire {format_duration(grace_ms)} after the restore. "
+        t"To keep them, run `kraft configs set --topic {name} retention.ms=-1` before then."
     )
 
 

@@ -15,6 +15,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.patterns import TOPICS, NameKind
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Table
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.transactions import aborting, listing
@@ -226,7 +227,9 @@ def _hanging_view(found: PartitionTransactions) -> Iterator[Block]:
     if found.transactions:
         yield Heading("Next step")
     for topic, partition, offset in (transaction.position for transaction in found.transactions):
-        yield f"kraft transactions abort --topic {topic} --partition {partition} --start-offset {offset}"
+        yield shell_safe(
+            t"kraft transactions abort --topic {topic} --partition {partition} --start-offset {offset}"
+        )
 
 
 def _age(since_ms: int | None) -> Cell:

@@ -14,6 +14,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Fields, Heading
 from kafkawire.private.autopilot import DrainChoice
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.autopilot import describe_autopilot, follow_drain, node_of, set_drain
 from kraft.admin.operations.cluster.brokers import (
     BrokerDetail,
@@ -73,7 +74,9 @@ async def drain(
         return
     await set_drain(session.target, DrainChoice(broker, not undo, placed))
     if not undo:
-        session.done(f"broker {broker} stays draining, until `kraft brokers drain {broker} --undo`")
+        session.done(
+            shell_safe(t"broker {broker} stays draining, until `kraft brokers drain {broker} --undo`")
+        )
     node = node_of(await describe_autopilot(session.target), broker)
     if not undo and not no_wait:
         total = node.replicas
@@ -82,7 +85,9 @@ async def drain(
     if undo:
         line = f"Broker {broker} can receive replicas again."
     elif node.state == "drained":
-        line = f"Broker {broker} is empty. Stop it, then run `kraft brokers unregister {broker} --execute`."
+        line = shell_safe(
+            t"Broker {broker} is empty. Stop it, then run `kraft brokers unregister {broker} --execute`."
+        )
     else:
         line = f"Broker {broker} is draining, with {counted(node.replicas, 'replica')} left."
     session.show(node, lambda: [line], [broker])

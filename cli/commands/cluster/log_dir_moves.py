@@ -2,6 +2,7 @@
 
 from cli.frame.invocation import Invocation
 from cli.terminal.tables import Table, size
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.log_dir_changes import (
     MOVE_RATE,
     DirectoryMoves,
@@ -28,12 +29,11 @@ async def execute_moves(session: Invocation, plan: DirectoryMoves, rate: int | N
     if not session.proceeds(f"move {subject}"):
         return
     earlier = await set_move_rate(target, plan.broker, str(rate)) if rate else None
-    undo = (
-        f"set --broker {plan.broker} {MOVE_RATE}={earlier}"
-        if earlier
-        else f"unset --broker {plan.broker} {MOVE_RATE}"
-    )
-    lasting = f"; afterwards `kraft configs {undo}` ends the throttle" if rate else ""
+    if earlier:
+        undo = shell_safe(t"kraft configs set --broker {plan.broker} {MOVE_RATE}={earlier}")
+    else:
+        undo = shell_safe(t"kraft configs unset --broker {plan.broker} {MOVE_RATE}")
+    lasting = f"; afterwards `{undo}` ends the throttle" if rate else ""
     total = sum(move.size for move in plan.moves)
     try:
         await start_directory_moves(target, plan)
@@ -46,7 +46,7 @@ async def execute_moves(session: Invocation, plan: DirectoryMoves, rate: int | N
                 bar.update(copied)
     except OperationError as error:
         if rate:
-            error.next_step += f" `kraft configs {undo}` ends the throttle."
+            error.next_step += f" `{undo}` ends the throttle."
         raise
     if rate:
         await set_move_rate(target, plan.broker, earlier)

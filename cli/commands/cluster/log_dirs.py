@@ -12,6 +12,7 @@ from cli.frame.completion import complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Styled, Table, count, size
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.log_dir_changes import (
     ReplicaChoice,
     change_cordons,
@@ -197,7 +198,9 @@ async def _change_cordons(
     session: Invocation, broker: int, paths: list[str], everything: bool, *, is_cordoned: bool
 ) -> None:
     if bool(paths) == everything:
-        raise invalid("name directories, or pass --all", f"`kraft log-dirs --broker {broker}` lists them.")
+        raise invalid(
+            "name directories, or pass --all", shell_safe(t"`kraft log-dirs --broker {broker}` lists them.")
+        )
     chosen = ", ".join(await chosen_paths(session.target, broker, paths))
     if not session.proceeds(f"{'cordon' if is_cordoned else 'uncordon'} {chosen} of broker {broker}"):
         return

@@ -10,6 +10,7 @@ from cli.frame.execution import DEGRADED
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Cell, Fields, Styled, Table, count
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.quorum import QuorumNode, QuorumOverview, describe_quorum
 from kraft.admin.operations.cluster.voters import plan_addition, plan_removal, promote_learner, remove_voter
@@ -67,8 +68,11 @@ async def remove(session: Invocation, controller: ControllerId) -> None:
     left = len((await describe_quorum(session.target)).voters) - 1
     if left % 2 == 0 and await is_autopilot_on(session.target):
         session.warn(
-            f"the autopilot keeps 1, 3 or 5 voters. Unless another controller takes its place, it may leave "
-            f"{counted(left - 1, 'voter')}. `kraft quorum add {controller}` undoes the removal."
+            shell_safe(
+                t"the autopilot keeps 1, 3 or 5 voters. Unless another controller takes its place, "
+                t"it may leave {counted(left - 1, 'voter')}. "
+                t"`kraft quorum add {controller}` undoes the removal."
+            )
         )
     if session.proceeds(f"remove controller {controller}", Impact.DESTROYS):
         _report(session, await remove_voter(session.target, voter), f"Removed controller {controller}")

@@ -1,6 +1,5 @@
 """`kraft reassign`: plan, apply, status, wait and cancel."""
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
@@ -16,6 +15,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.documents import as_json
 from kafkawire.codec.text_files import NotTextError, decode_text
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.elections import ElectionPlan, apply_elections, plan_elections
 from kraft.admin.operations.cluster.log_dir_changes import plan_homes
@@ -111,16 +111,16 @@ async def plan_moves(
     if plan.moves and save and session.is_preview:
         words = [str(save), *(("--throttle", throttle) if throttle else ()), *(["--elect"] if elect else [])]
         session.note(
-            f"This is a preview. Run `kraft reassign apply {shlex.join(words)}` to move the replicas."
+            shell_safe(t"This is a preview. Run `kraft reassign apply {words}` to move the replicas.")
         )
     elif plan.moves and _may_move(session, plan.moves):
         await execute_moves(session, plan.moves, rate, elect=elect)
 
 
 def _drain_warning(broker: int) -> str:
-    return (
-        f"new topics may still get replicas on broker {broker}. `kraft brokers drain {broker}` prevents "
-        f"that on kraft-node, and `kraft log-dirs cordon {broker} --all` on a recent Apache Kafka."
+    return shell_safe(
+        t"new topics may still get replicas on broker {broker}. `kraft brokers drain {broker}` prevents "
+        t"that on kraft-node, and `kraft log-dirs cordon {broker} --all` on a recent Apache Kafka."
     )
 
 
@@ -312,8 +312,10 @@ async def _show(session: Invocation, plan: ReassignmentPlan, rate: int | None) -
     session.warn(*plan.warnings)
     if plan.moves and await is_autopilot_on(session.target):
         session.warn(
-            "the autopilot neither balances nor replaces the replicas of reassigned partitions. After the "
-            f"moves, hand each topic back: `kraft autopilot release {shlex.quote(plan.moves[0].topic)}`."
+            shell_safe(
+                t"the autopilot neither balances nor replaces the replicas of reassigned partitions. "
+                t"After the moves, hand each topic back: `kraft autopilot release {plan.moves[0].topic}`."
+            )
         )
     if rate is not None:
         session.warn(*await throttle_warnings(session.target, plan.moves))

@@ -9,6 +9,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Fields, Styled
 from kafkawire.private.mirrors import MirrorListing, MirrorSettings, MirrorState
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror, set_paused
 from kraft.admin.operations.mirrors.comparison import verify_mirror
@@ -413,7 +414,9 @@ async def _promote_for_reversal(session: Invocation, name: str, there: str, wait
         await _promote(session, promotion, wait_ms)
     except OperationError as error:
         if promotion.report.obstacles:
-            error.next_step += f" To give up, run `kraft mirrors promote {name} --force` at {there}."
+            error.next_step += shell_safe(
+                t" To give up, run `kraft mirrors promote {name} --force` at {there}."
+            )
         raise
 
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count
 from kafkawire.private.mirrors import GroupProgress, LateRecords, MirrorSettings, MirrorState
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.mirrors.comparison import Verification
 from kraft.admin.operations.mirrors.creation import MirrorCreation
 from kraft.admin.operations.mirrors.handover import AccessChanges
@@ -147,7 +148,10 @@ def creation(plan: MirrorCreation, settings: MirrorSettings, *, is_done: bool) -
     left = [(f"{item.kind}: {some_of(item.names, _SHOWN)}", item.remedy) for item in plan.left_behind]
     yield from _with_remedies("Will not be copied", left)
     if is_done:
-        yield from ("", f"Created mirror {plan.name}. `kraft mirrors describe {plan.name}` shows its lag.")
+        yield from (
+            "",
+            shell_safe(t"Created mirror {plan.name}. `kraft mirrors describe {plan.name}` shows its lag."),
+        )
 
 
 def promotion_preview(report: PromotionReport, *, is_forced: bool) -> Iterator[Block]:

@@ -1,7 +1,6 @@
 """`kraft produce`."""
 
 import os
-import shlex
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
@@ -26,6 +25,7 @@ from cli.frame.changes import Impact
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import TopicArgument
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.encoders import SchemaChoice, ValueEncoder
 from kraft.admin.operations.records.partitioners import parse_partitioner
@@ -271,8 +271,8 @@ async def _open_sink(
         check = await WriteCheck.prepare(session.target, topic, hashing)
     except OperationError as error:
         if error.kind is FailureKind.NOT_FOUND:  # producers of Kafka's clients may create a missing topic
-            error.next_step += (
-                f" This command does not create topics: run `kraft topics create {shlex.quote(topic)}`."
+            error.next_step += shell_safe(
+                t" This command does not create topics: run `kraft topics create {topic}`."
             )
         raise
     keys = await encodings[0].load(session, f"{topic}-key")

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from cli.terminal.tables import Block, Cell, Remark, Styled, Table, bound, count, ids, size
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.listing import (
     PartitionDetail,
@@ -70,7 +71,9 @@ def topic_page(topic: TopicDetail) -> Iterator[Block]:
     )
     yield [Styled(summary.name, "bold cyan"), totals, health_cell(summary)]
     if topic.mirror:
-        yield Styled(f"  Mirrored, and read-only until `kraft mirrors promote {topic.mirror}`.", "yellow")
+        yield Styled(
+            shell_safe(t"  Mirrored, and read-only until `kraft mirrors promote {topic.mirror}`."), "yellow"
+        )
     yield from _configs(topic)
     yield ""
     rows = (

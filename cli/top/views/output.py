@@ -13,6 +13,7 @@ from cli.top.drawing.lines import BLANK, line, paragraph
 from cli.top.inner_terminal import InnerTerminal
 from cli.top.prompt import InputLine
 from cli.top.views.base import CommandDraft, KeyAction, Navigator, TextView
+from kafkawire.shell_words import shell_safe
 
 _EXECUTE: Final = "--execute"
 _DRY_RUN: Final = "--dry-run"
@@ -25,7 +26,7 @@ class OutputView(TextView):
     """A command's output. The command starts with the view, and runs once. `status` gets the exit status."""
 
     def __init__(self, navigator: Navigator, words: Sequence[str], terminal: InnerTerminal) -> None:
-        super().__init__(navigator, f"kraft {words[0]}")
+        super().__init__(navigator, shell_safe(t"kraft {words[0]}"))
         self.terminal = terminal
         self._words = list(words)
         self._flags_end = words.index("--") if "--" in words else len(words)

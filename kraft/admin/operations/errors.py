@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shell_words import shell_safe
 from kraft.client.connections import failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.sdk.errors import DENIED, ClientError, UsageError
@@ -102,7 +103,7 @@ def unusable(what: str, error: Exception, advice: str) -> OperationError:
 
 def not_found(noun: str, name: str, known: Iterable[str], next_step: str = "") -> OperationError:
     """The error for an unknown name. Suggests the nearest `known` name, or else `next_step`."""
-    advice = suggestion(name, known) or next_step or f"See `kraft {noun}s list`."
+    advice = suggestion(name, known) or next_step or shell_safe(t"See `kraft {noun}s list`.")
     return OperationError(FailureKind.NOT_FOUND, f"{noun} {name!r} does not exist", advice)
 
 
@@ -140,7 +141,9 @@ def denial(code: ErrorCode, operation: str, message: str | None = None) -> Opera
     preface = _BROKERS_DENIAL.sub("", message or "").rstrip(".")
     operation = preface.partition(" also needs ")[2] or operation
     reason = f"{preface}{': ' if preface else ''}you lack {operation} on the {resource} ({code.name})"
-    grant = f"kraft acls create --principal USER --operation {operation.lower().replace('_', '-')} {flag}"
+    grant = shell_safe(
+        t"kraft acls create --principal USER --operation {operation.lower().replace('_', '-')} {flag.split()}"
+    )
     return OperationError(
         FailureKind.DENIED, reason, f"Ask the cluster's operator for an ACL: `{grant}`.", code
     )

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.errors import KafkaError
+from kafkawire.shell_words import shell_safe
 from kraft.process.events import Events
 from kraft.server.controller.quorum_links import TransportLinks
 from kraft.server.controller.service import ControllerService
@@ -138,7 +139,7 @@ class QuorumEntry:
                 reason=(
                     f"controller {own.node_id} was removed from the voters, and does not rejoin automatically"
                 ),
-                advice=f"Stop it, or add it with `kraft quorum add {own.node_id}`.",
+                advice=shell_safe(t"Stop it, or add it with `kraft quorum add {own.node_id}`."),
             )
         self._knows_removal = is_removed
         self._has_met_leader = True
@@ -184,7 +185,7 @@ class QuorumEntry:
             )
         elif not any(quorum.is_dynamic for quorum in known):
             reason = "the quorum is static"
-            advice = f"Run `kraft features upgrade {KRAFT_VERSION}`."
+            advice = shell_safe(t"Run `kraft features upgrade {KRAFT_VERSION}`.")
         elif all(quorum.leader_id is None for quorum in known):
             reason = "the quorum has no active controller"
             advice = "Start a majority of the voters."

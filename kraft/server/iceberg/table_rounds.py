@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kafkawire.errors import KafkaError
 from kafkawire.private.iceberg import IDLE_COMMIT_MS
 from kafkawire.private.registry import RegistryRequest
+from kafkawire.shell_words import shell_safe
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
 from kraft.iceberg.copying import copy_to_bucket, copy_to_folder
@@ -168,9 +169,9 @@ class TableRounds:
             has_more = await self._round()
         except MissingFileError as error:
             self._writer = None  # another writer may have replaced this version
-            advice = (
-                "Put the file back, restore the topic from an earlier point, or rebuild the table from "
-                f"the topic's remaining records: `kraft iceberg drop {self._assigned.topic}`"
+            advice = shell_safe(
+                t"Put the file back, restore the topic from an earlier point, or rebuild the table from "
+                t"the topic's remaining records: `kraft iceberg drop {self._assigned.topic}`"
             )
             return False, f"{error}. {advice}"
         except (TableError, BucketError, KafkaError) as error:

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from kafkawire.shell_words import shell_safe
 from kraft.credentials.certificate_folder import (
     CERTIFICATE_DAYS,
     CertificateFolder,
@@ -190,7 +191,9 @@ class SecureFiles:
             raise JoinError(f"{folder.authority_key} is missing. Copy the file from a node that works.")
         folder.check_trusted()
         if problem := folder.date_problem():
-            raise JoinError(f"{problem}, run `kraft certificates rollover start --dir {folder.path}`.")
+            raise JoinError(
+                shell_safe(t"{problem}, run `kraft certificates rollover start --dir {folder.path}`.")
+            )
         own = _own_certificate(folder)
         return own is None or not _serves(folder, own, hosts)
 

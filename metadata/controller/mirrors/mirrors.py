@@ -7,6 +7,7 @@ from typing import Final, assert_never
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import MirrorSettings
+from kafkawire.shell_words import shell_safe
 from metadata.controller.commands.mirror_commands import (
     AttachMirrorTopics,
     DeleteMirror,
@@ -109,8 +110,10 @@ def _deletion(image: MetadataImage, name: str) -> list[MetadataRecord]:
     for topic, _ in image.topics.of_mirror(name):
         if topic.is_read_only:
             raise refusal(
-                f"Topic {topic.name!r} is still mirrored. Run `kraft mirrors promote {name}`, "
-                "or pause the mirror and delete its topics."
+                shell_safe(
+                    t"Topic {topic.name!r} is still mirrored. Run `kraft mirrors promote {name}`, "
+                    t"or pause the mirror and delete its topics."
+                )
             )
     return [RemoveMirrorRecord(name)] if name in image.mirrors else []
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorSettings, MirrorState, ProblemKind
+from kafkawire.shell_words import shell_safe
 from metadata.controller.brokers import MAX_EPOCH_FLOOR
 from metadata.controller.commands.mirror_commands import (
     AttachMirrorTopics,
@@ -57,7 +58,9 @@ def find_topic(image: MetadataImage, mirror: str, name: str) -> tuple[TopicImage
     """Raises KafkaError(INVALID_REQUEST)."""
     topic = image.topics.get(name)
     if topic is None or topic.mirrored is None or topic.mirrored.mirror != mirror:
-        raise refusal(f"The mirror has no topic {name[:249]!r}. Run `kraft mirrors describe {mirror}`.")
+        raise refusal(
+            shell_safe(t"The mirror has no topic {name[:249]!r}. Run `kraft mirrors describe {mirror}`.")
+        )
     return topic, topic.mirrored
 
 

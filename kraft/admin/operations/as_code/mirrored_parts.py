@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from kafkawire.private.mirrors import MirrorListing
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.as_code.comparison import Action, Step
 from kraft.admin.operations.as_code.resources import REPLICATION_FACTOR, Kind, Resource
 from kraft.admin.operations.errors import FailureKind, OperationError
@@ -60,7 +61,7 @@ def refused_deletions(deletions: Iterable[Step], listing: MirrorListing) -> Iter
     """An error for each deletion of a mirror that has read-only topics."""
     in_use = {topic.mirror for topic in read_only_topics(listing).values()}
     for name in (deletion.resource.name for deletion in deletions if deletion.resource.name in in_use):
-        advice = f"Add the mirror to the file, or run `kraft mirrors promote {name}` first."
+        advice = shell_safe(t"Add the mirror to the file, or run `kraft mirrors promote {name}` first.")
         yield OperationError(
             FailureKind.CONFLICT, f"the plan deletes mirror {name}, which has topics", advice
         )

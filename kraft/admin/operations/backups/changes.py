@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from kafkawire.private.backups import CREATE_BACKUP, CreateBackup, RestorePoint
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.backups.status import ask, backup_status, problem_lines
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
@@ -67,7 +68,9 @@ async def create_restore_point(
 
 async def wait_until_restored(target: Target, name: str, patience: float, on_look: OnLook) -> None:
     """Wait until a restored topic can be read. Gives up after `patience` seconds of its own trouble."""
-    waiting = _Patience(patience, f"The brokers keep trying, until you run `kraft topics delete {name}`.")
+    waiting = _Patience(
+        patience, shell_safe(t"The brokers keep trying, until you run `kraft topics delete {name}`.")
+    )
     await wait_for_topic(target, name, lambda topic: topic is not None)
     size = 0
     while True:

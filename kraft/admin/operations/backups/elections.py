@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from kafkawire.private.restore_points import COMPARE_COPIES, CopiesQuery, PartitionCopies
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.backups.status import ask
 from kraft.admin.operations.cluster.elections import PlannedElection
 from kraft.admin.operations.errors import FailureKind, OperationError
@@ -43,7 +44,7 @@ async def uploaded_records_at_stake(target: Target, elections: Sequence[PlannedE
 def stake(copies: PartitionCopies, leader: int, point: int) -> str | None:
     """The line for one partition, if the bucket may be ahead."""
     name = f"{copies.topic}-{copies.partition}"
-    restore = f"`kraft backups restore {copies.topic} --at {point} --as NAME`"
+    restore = shell_safe(t"`kraft backups restore {copies.topic} --at {point} --as NAME`")
     if copies.uploaded_end is None:
         unknown = f"{name}: broker {leader} cannot read the bucket, "
         unknown += f"which may have records from offset {copies.local_end} on"

@@ -16,6 +16,7 @@ from kafkawire.private.autopilot import (
     TopicChoice,
 )
 from kafkawire.private.call import Nothing
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.requests import retry_while_unavailable
@@ -63,7 +64,7 @@ async def release_topic(target: Target, topic: str) -> None:
 
 async def set_drain(target: Target, choice: DrainChoice) -> None:
     """Begin or undo a drain. The cluster carries the drain out by itself."""
-    by_hand = f"Move the replicas with `kraft reassign plan --drain {choice.broker_id}`."
+    by_hand = shell_safe(t"Move the replicas with `kraft reassign plan --drain {choice.broker_id}`.")
     await ask_private(target, DRAIN_BROKER, choice, subject=_SUBJECT, otherwise=by_hand)
 
 

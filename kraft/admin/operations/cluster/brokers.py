@@ -5,6 +5,7 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafkawire.protocol.cluster.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory, list_log_dirs
 from kraft.admin.operations.cluster.overview import ClusterOverview, NodeOverview, describe_cluster
 from kraft.admin.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
@@ -55,9 +56,9 @@ async def plan_unregistration(target: Target, broker_id: int, *, force: bool = F
         if await api_version(target, ApiKey.DESCRIBE_CLUSTER) >= 2:  # older versions omit fenced brokers
             raise not_found("broker", str(broker_id), ())
         return NodeOverview(broker_id, ("broker",), "down")
-    drain = (
-        f"Move its replicas with `kraft brokers drain {broker_id}` "
-        f"(on Apache Kafka, `kraft reassign plan --drain {broker_id}`)"
+    drain = shell_safe(
+        t"Move its replicas with `kraft brokers drain {broker_id}` "
+        t"(on Apache Kafka, `kraft reassign plan --drain {broker_id}`)"
     )
     if node.state != "down":
         advice = f"{drain}, and stop it." if node.replicas or HIDDEN_TOPICS in overview.hidden else "Stop it."

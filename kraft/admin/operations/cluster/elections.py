@@ -10,6 +10,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.diagnosis import named_brokers
 from kraft.admin.operations.cluster.partitions import (
     decision_batches,
@@ -55,9 +56,9 @@ class ElectionPlan(msgspec.Struct, frozen=True):
 
 def restart_empty_advice(broker: int | str) -> str:
     """The steps for partitions whose replicas are all lost."""
-    return (
-        f"If the brokers are permanently lost, run `kraft reassign plan --drain {broker} --execute`, "
-        "and then `kraft elect --unclean --execute`. The partitions then restart empty."
+    return shell_safe(
+        t"If the brokers are permanently lost, run `kraft reassign plan --drain {broker} --execute`, "
+        t"and then `kraft elect --unclean --execute`. The partitions then restart empty."
     )
 
 

@@ -13,6 +13,7 @@ from kafkawire.protocol.topics.alter_replica_log_dirs import (
     AlterReplicaLogDirsResponse,
 )
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory, StoredReplica, list_log_dirs
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
@@ -177,8 +178,8 @@ def _usable(directory: BrokerDirectory) -> BrokerDirectory:
             FailureKind.CONFLICT, f"{directory.path} is offline", "Choose another directory."
         )
     if directory.is_cordoned:
-        advice = (
-            f"Choose another directory, or run `kraft log-dirs uncordon {directory.broker} {directory.path}`."
+        advice = shell_safe(
+            t"Choose another directory, or run `kraft log-dirs uncordon {directory.broker} {directory.path}`."
         )
         raise OperationError(FailureKind.CONFLICT, f"{directory.path} is cordoned", advice)
     return directory

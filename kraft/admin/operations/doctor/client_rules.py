@@ -1,9 +1,9 @@
 """Rules on clients, transactions and groups."""
 
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered, topic_flags
 from kraft.admin.operations.groups.members import SHARE, Roster
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
@@ -40,8 +40,10 @@ def transactions(evidence: Evidence) -> Iterator[Finding]:
                 for transaction in evidence.hanging
             ),
             partly_covered("Abort each transaction.", 1, len(evidence.hanging), "transaction"),
-            f"kraft transactions abort {topic_flags([first.topic])} "
-            f"--partition {first.partition} --start-offset {first.start_offset}",
+            shell_safe(
+                t"kraft transactions abort {topic_flags([first.topic])} "
+                t"--partition {first.partition} --start-offset {first.start_offset}"
+            ),
         )
 
 
@@ -189,4 +191,4 @@ def _stall(partition: PartitionLag) -> str:
 
 
 def _describe(group_id: str) -> str:
-    return f"kraft groups describe {'-- ' if group_id.startswith('-') else ''}{shlex.quote(group_id)}"
+    return shell_safe(t"kraft groups describe {group_id}")

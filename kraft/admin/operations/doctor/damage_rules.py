@@ -1,8 +1,8 @@
 """The rules on records that are unreadable, or were truncated."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.diagnosis import named_brokers
 from kraft.admin.operations.doctor.findings import Evidence, Finding, partly_covered, topic_flags
 from kraft.admin.operations.safe_text import counted
@@ -41,7 +41,7 @@ def damaged_replicas(evidence: Evidence) -> Iterator[Finding]:
             "sync: add a replica, or lower that setting meanwhile."
         )
         waiting = [damage for damage in evidence.damage if damage.lost and damage.unanswered]
-        command = _preview(waiting[0]) if waiting else f"kraft topics describe {shlex.quote(healing[0][0])}"
+        command = _preview(waiting[0]) if waiting else shell_safe(t"kraft topics describe {healing[0][0]}")
         yield Finding(
             "replica-damaged", "critical" if leaders else "warning", summary, subjects, advice, command
         )
@@ -88,7 +88,7 @@ def _without_intact_copy(
 
 
 def _preview(damage: PartitionDamage) -> str:
-    return f"kraft topics discard-damaged {shlex.quote(damage.topic)} --partition {damage.partition}"
+    return shell_safe(t"kraft topics discard-damaged {damage.topic} --partition {damage.partition}")
 
 
 def truncated_records(evidence: Evidence) -> Iterator[Finding]:
@@ -113,5 +113,5 @@ def truncated_records(evidence: Evidence) -> Iterator[Finding]:
             "Each directory has a segment with the intact ones, and log.records_cut in the broker's "
             "log has their offsets. Copy what you need, and then remove the directories."
         )
-        command = f"kraft log-dirs remove-strays {topic_flags(copy.topic for _, copy in copies)}"
+        command = shell_safe(t"kraft log-dirs remove-strays {topic_flags(copy.topic for _, copy in copies)}")
         yield Finding("records-cut", "warning", summary, subjects, advice, command)

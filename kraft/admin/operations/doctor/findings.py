@@ -1,6 +1,5 @@
 """The input and the output of the doctor's rules."""
 
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal
 
@@ -127,8 +126,7 @@ def topics_advice(advice: str, names: Iterable[str]) -> str:
     return partly_covered(advice, MAX_COMMAND_TOPICS, len(set(names)), "topic")
 
 
-def topic_flags(names: Iterable[str]) -> str:
-    """`--topic a --topic b` for the first topics."""
-    return " ".join(
-        f"--topic {shlex.quote(name)}" for name in list(dict.fromkeys(names))[:MAX_COMMAND_TOPICS]
-    )
+def topic_flags(names: Iterable[str]) -> list[str]:
+    """The words `--topic a --topic b` for the first topics."""
+    first_names = list(dict.fromkeys(names))[:MAX_COMMAND_TOPICS]
+    return [word for name in first_names for word in ("--topic", name)]

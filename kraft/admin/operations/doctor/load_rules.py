@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from kafkawire.private.load import BrokerLoad, LoopLoad
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.doctor.findings import Evidence, Finding
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration, format_size
@@ -50,7 +51,7 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
             "Raise its container's limit, or remove queued.max.request.bytes, "
             "log.cleaner.dedupe.buffer.size and remote.log.cache.bytes, whose defaults follow the limit."
         )
-        command = f"kraft brokers describe {broker_id}"
+        command = shell_safe(t"kraft brokers describe {broker_id}")
         yield Finding("memory-over-limit", "warning", summary, subjects, advice, command)
     if load.cleaner_behind_ms >= MAX_CLEANER_BEHIND_MS:
         summary = (
@@ -61,7 +62,7 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
             "Compacted topics grow until the cleaner catches up. Spread them over more brokers, "
             "write less to them, or raise log.cleaner.io.max.bytes.per.second if you have set it."
         )
-        command = f"kraft log-dirs --broker {broker_id}"
+        command = shell_safe(t"kraft log-dirs --broker {broker_id}")
         yield Finding("cleaner-behind", "note", summary, subjects, advice, command)
     if slow := {name: ms for name, ms in load.coordinator_load_ms.items() if ms >= MAX_COORDINATOR_LOAD_MS}:
         summary = f"A coordinator took {format_age(max(slow.values()))} to load, while its clients waited."
@@ -69,7 +70,7 @@ def load_findings(broker_id: int, load: BrokerLoad) -> Iterator[Finding]:
             "The next failover may take as long. Finalize any pending upgrade, and keep "
             "coordinator.checkpoint.interval.records above 0. Otherwise delete unused groups, or add brokers."
         )
-        command = f"kraft brokers describe {broker_id}"
+        command = shell_safe(t"kraft brokers describe {broker_id}")
         yield Finding("slow-coordinator-load", "note", summary, (*subjects, *slow), advice, command)
 
 
@@ -79,7 +80,7 @@ def _short_of_memory(broker_id: int, loop: LoopLoad) -> Finding:
         "Raise queued.max.request.bytes, add brokers, or let clients send smaller requests. "
         "The broker logs requests.wait_for_memory with the client that holds the most."
     )
-    command = f"kraft brokers describe {broker_id}"
+    command = shell_safe(t"kraft brokers describe {broker_id}")
     return Finding("broker-overloaded", "warning", summary, (f"broker {broker_id}",), advice, command)
 
 
@@ -99,5 +100,5 @@ def _overloaded(broker_id: int, loop: LoopLoad) -> Finding:
             "Add brokers, or move partitions to less busy ones. "
             "Let clients batch more (linger.ms, fetch.min.bytes), or limit them with quotas."
         )
-    command = f"kraft brokers describe {broker_id}"
+    command = shell_safe(t"kraft brokers describe {broker_id}")
     return Finding("broker-overloaded", "warning", summary, (f"broker {broker_id}",), advice, command)

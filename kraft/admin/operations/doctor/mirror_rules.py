@@ -6,6 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import MirrorState
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.groups.progress import with_offsets
 from kraft.admin.operations.mirrors.obstacles import describe_differences, partitions_with_stale_keys
@@ -58,7 +59,9 @@ def lag(evidence: Evidence) -> Iterator[Finding]:
             topic for topic in topics if _delay(topic) > limit and explained.isdisjoint((None, topic.name))
         ]
         if mirror.state == "paused":
-            advice = f"Run `kraft mirrors resume {mirror.name}` before the source deletes uncopied records."
+            advice = shell_safe(
+                t"Run `kraft mirrors resume {mirror.name}` before the source deletes uncopied records."
+            )
             severity: Severity = (
                 "warning" if any(_delay(topic) > LONG_PAUSE_MS for topic in topics) else "note"
             )
@@ -92,9 +95,9 @@ def unfinished_changes(evidence: Evidence) -> Iterator[Finding]:
         waiting = [topic.name for topic in _topics(mirror, MirrorState.PREPARING)]
         if waiting:
             predicate = f"has {counted(len(waiting), 'read-only topic')} whose reversal is unfinished"
-            advice = (
-                "Unless `kraft mirrors reverse` is still running, run it again. "
-                f"`kraft mirrors promote {mirror.name} --force` opens the topics for writes instead."
+            advice = shell_safe(
+                t"Unless `kraft mirrors reverse` is still running, run it again. "
+                t"`kraft mirrors promote {mirror.name} --force` opens the topics for writes instead."
             )
             yield _about(mirror, "mirror-reversal-unfinished", predicate, waiting, advice)
 
@@ -107,9 +110,9 @@ def stale_keys(evidence: Evidence) -> Iterator[Finding]:
             predicate = (
                 f"may keep keys that its source has deleted, in {counted(len(partitions), 'partition')}"
             )
-            advice = (
-                "Mirroring continues. "
-                f"`kraft mirrors truncate {mirror.name} TOPIC` copies a partition again from the start."
+            advice = shell_safe(
+                t"Mirroring continues. "
+                t"`kraft mirrors truncate {mirror.name} TOPIC` copies a partition again from the start."
             )
             yield _about(mirror, "mirror-missed-tombstones", predicate, partitions, advice)
 
@@ -143,7 +146,9 @@ def late_changes(evidence: Evidence) -> Iterator[Finding]:
             )
         if late.unknown:
             predicate = "is not fully compared with its source, which may have late records"
-            advice = f"If the source is permanently lost, run `kraft mirrors delete {mirror.name}`."
+            advice = shell_safe(
+                t"If the source is permanently lost, run `kraft mirrors delete {mirror.name}`."
+            )
             yield _about(mirror, "mirror-not-compared", predicate, late.unknown, advice, "note")
 
 
@@ -170,5 +175,5 @@ def _about(
     severity: Severity = "warning",
 ) -> Finding:
     summary = f"Mirror {mirror.name} {predicate}."
-    command = f"kraft mirrors describe {mirror.name}"
+    command = shell_safe(t"kraft mirrors describe {mirror.name}")
     return Finding(rule, severity, summary, tuple(subjects), advice, command)

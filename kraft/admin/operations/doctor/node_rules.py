@@ -1,12 +1,12 @@
 """Rules on controllers, brokers, addresses, versions, disks and clocks."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from datetime import UTC
 from typing import Final
 
 from msgspec.structs import replace
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.diagnosis import MAX_NAMED_APART, named_brokers, shared_rack
 from kraft.admin.operations.cluster.overview import NodeOverview, count_machines
 from kraft.admin.operations.doctor.findings import (
@@ -76,7 +76,7 @@ def _fenced(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
     if len(group) == 1:
         summary = "A broker is running, but is not allowed to lead partitions."
         advice = "Check its log and its network to the controllers."
-        return summary, advice, f"kraft brokers describe {group[0].node_id}"
+        return summary, advice, shell_safe(t"kraft brokers describe {group[0].node_id}")
     where = shared_rack(broker.rack for broker in group)
     summary = f"{len(group)} brokers{where} are running, but are not allowed to lead partitions."
     return summary, "Check their logs and their network to the controllers.", "kraft brokers list"
@@ -91,7 +91,11 @@ def _down(group: Sequence[NodeOverview]) -> tuple[str, str, str]:
             "Start the broker, or check its network. "
             "If it is permanently lost, empty it with `kraft brokers drain`, and unregister it."
         )
-        return summary, advice, f"kraft brokers {'describe' if replicas else 'unregister'} {group[0].node_id}"
+        return (
+            summary,
+            advice,
+            shell_safe(t"kraft brokers {'describe' if replicas else 'unregister'} {group[0].node_id}"),
+        )
     where = shared_rack(broker.rack for broker in group)
     summary = f"{len(group)} brokers{where} with {counted(replicas, 'replica')} are down."
     advice = (
@@ -156,7 +160,12 @@ def versions(evidence: Evidence) -> Iterator[Finding]:
         advice = "Finalize the upgrade once you are sure that you will not roll back to the old version."
         if feature.name == "metadata.version":
             yield Finding(
-                "old-metadata-version", "note", summary, (), advice, f"kraft features upgrade {feature.name}"
+                "old-metadata-version",
+                "note",
+                summary,
+                (),
+                advice,
+                shell_safe(t"kraft features upgrade {feature.name}"),
             )
         elif feature.name == "cluster.version":
             yield Finding("upgrade-not-finalized", "note", summary, (), advice, "kraft features upgrade")
@@ -203,7 +212,7 @@ def missing_disks(evidence: Evidence) -> Iterator[Finding]:
         "Mount the disk or correct log.dirs, and restart the broker: no record is then lost. "
         "If the disk is gone, accept the loss of the records that only it had with an unclean election."
     )
-    command = f"kraft elect --unclean {topic_flags(topics)}"
+    command = shell_safe(t"kraft elect --unclean {topic_flags(topics)}")
     yield Finding("disk-missing", "critical", summary, subjects, topics_advice(advice, topics), command)
 
 
@@ -306,7 +315,7 @@ def certificates(evidence: Evidence) -> Iterator[Finding]:
                 "Renew each certificate: clients cannot connect after it expires. "
                 "`kraft certificates renew` renews the certificates that its own CA issued."
             )
-        command = f"kraft certificates {verb} --help"
+        command = shell_safe(t"kraft certificates {verb} --help")
         yield Finding("certificate-expires", "warning", summary, subjects, advice, command)
 
 
@@ -335,5 +344,5 @@ def clocks(evidence: Evidence) -> Iterator[Finding]:
         summary = f"{counted(len(names), 'topic')} with timestamps in the future, which delay retention."
         step = "Check the clocks of producers and brokers. A limit rejects such records."
         advice = partly_covered(step, 1, len(names), "topic")
-        command = f"kraft configs get --topic {shlex.quote(names[0])} --search timestamp"
+        command = shell_safe(t"kraft configs get --topic {names[0]} --search timestamp")
         yield Finding("future-timestamps", "note", summary, names, advice, command)

@@ -1,9 +1,9 @@
 """Rules on queues and their dead letters."""
 
-import shlex
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.configs.reading import KEEPS_TASKS
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity, partly_covered
 from kraft.admin.operations.queues.figures import RECENT_MS, QueueDetails, QueuePartition
@@ -12,7 +12,9 @@ from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_duration
 
 EXAMINED_KEYS: Final = (KEEPS_TASKS, "retention.ms", "cleanup.policy")
-_KEEP: Final = f"On kraft-node, `kraft configs set --topic TOPIC {KEEPS_TASKS}=true` keeps unfinished tasks"
+_KEEP: Final = shell_safe(
+    t"On kraft-node, `kraft configs set --topic TOPIC {KEEPS_TASKS}=true` keeps unfinished tasks"
+)
 
 
 def waiting_tasks(evidence: Evidence) -> Iterator[Finding]:
@@ -176,7 +178,7 @@ def _about(
         summary,
         tuple(f"{name} ({detail})" for name, detail in details.items()),
         partly_covered(advice, 1, len(details), "queue"),
-        f"kraft queues {verb} {'-- ' if first.startswith('-') else ''}{shlex.quote(first)}",
+        shell_safe(t"kraft queues {verb} {first}"),
     )
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from statistics import fmean
 from typing import Final
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.diagnosis import (
     CONSEQUENCES,
     named_brokers,
@@ -101,7 +102,7 @@ def _next_for_leaders(evidence: Evidence, found: Sequence[LaggingPartition]) -> 
     if not stuck or evidence.lacks_quorum:
         return " ".join(steps), "kraft brokers list"
     steps.append("The last resort is an unclean election, which may lose records.")
-    return topics_advice(" ".join(steps), stuck), f"kraft elect --unclean {topic_flags(stuck)}"
+    return topics_advice(" ".join(steps), stuck), shell_safe(t"kraft elect --unclean {topic_flags(stuck)}")
 
 
 def _next_for_followers(evidence: Evidence, found: Sequence[LaggingPartition]) -> tuple[str, str]:
@@ -129,7 +130,11 @@ def _next_for_followers(evidence: Evidence, found: Sequence[LaggingPartition]) -
         node for partition in found for node in partition.lagging if node in partition.isr and node in live
     }:
         steps.append(f"Check that {named_brokers(silent)} can be reached.")
-    command = f"kraft brokers describe {blamed[0]}" if blamed else "kraft topics list --under-replicated"
+    command = (
+        shell_safe(t"kraft brokers describe {blamed[0]}")
+        if blamed
+        else "kraft topics list --under-replicated"
+    )
     return " ".join(steps), command
 
 
@@ -184,7 +189,9 @@ def min_insync_replicas(evidence: Evidence) -> Iterator[Finding]:
                 else "Add brokers, or require fewer in-sync replicas."
             )
             advice = topics_advice(step, names)
-            command = f"kraft configs set {topic_flags(names)} {MIN_ISR}={max(1, factor - 1)} --dry-run"
+            command = shell_safe(
+                t"kraft configs set {topic_flags(names)} {MIN_ISR}={max(1, factor - 1)} --dry-run"
+            )
         topics = counted(len(names), "topic")
         if is_low:
             summary = f"{topics} with {MIN_ISR}=1: an acknowledged record may be on one disk only."
@@ -200,7 +207,7 @@ def unclean_elections(evidence: Evidence) -> Iterator[Finding]:
         summary = (
             f"{counted(len(names), 'topic')} with unclean elections, which may lose acknowledged records."
         )
-        command = f"kraft configs set {topic_flags(names)} {UNCLEAN}=false --dry-run"
+        command = shell_safe(t"kraft configs set {topic_flags(names)} {UNCLEAN}=false --dry-run")
         advice = topics_advice("Turn them off, unless availability comes first.", names)
         if evidence.mirrored_topics.intersection(names):
             advice += " Change a mirrored topic at its source."
@@ -303,7 +310,7 @@ def _live_count(evidence: Evidence) -> int:
 def _spread(evidence: Evidence, advice: str, measure: str) -> tuple[str, str]:
     """The advice and the command. A reassignment would take the partitions away from the autopilot."""
     if not evidence.has_autopilot:
-        return advice, f"kraft reassign plan --by {measure}"
+        return advice, shell_safe(t"kraft reassign plan --by {measure}")
     advice = (
         "The autopilot spreads the replicas, by their number and size. "
         "It does not move manually assigned replicas, until `kraft autopilot release` hands their topic back."
@@ -322,7 +329,7 @@ def _growth_advice(evidence: Evidence, step: str, names: tuple[str, ...]) -> str
 
 def _grow(evidence: Evidence, names: tuple[str, ...]) -> str:
     factor = min(SAFE_FACTOR, _live_count(evidence))
-    return f"kraft reassign plan {topic_flags(names)} --replication-factor {factor}"
+    return shell_safe(t"kraft reassign plan {topic_flags(names)} --replication-factor {factor}")
 
 
 def _is_uneven(counts: list[int]) -> bool:

@@ -20,6 +20,7 @@ from kafkawire.private.iceberg import (
     TableGap,
     TableStatus,
 )
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.requests import repeat_until, retry_while_unavailable
@@ -56,7 +57,7 @@ class IcebergTables(msgspec.Struct, frozen=True):
 
 def turn_on(topic: str) -> str:
     """The sentence that says how a topic gets a table."""
-    return f"`kraft configs set --topic {topic} iceberg.enable=true` creates a table."
+    return shell_safe(t"`kraft configs set --topic {topic} iceberg.enable=true` creates a table.")
 
 
 def gap_line(topic: str, gaps: Sequence[TableGap]) -> str:

@@ -13,6 +13,7 @@ from kafkawire.private.mirrors import (
     PutMirror,
 )
 from kafkawire.private.registry import RegistryRequest
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, translated
 from kraft.admin.operations.mirrors.calls import ask, wait_until_listed
 from kraft.admin.operations.mirrors.status import find_mirror, read_listing
@@ -73,7 +74,9 @@ async def delete_mirror(target: Target, name: str, *, validate_only: bool = Fals
     copied = sum(topic.mirror == name and topic.state is not MirrorState.STOPPED for topic in listing.topics)
     if copied:
         reason = f"mirror {name!r} still copies {counted(copied, 'topic')}"
-        raise OperationError(FailureKind.CONFLICT, reason, f"Run `kraft mirrors promote {name}` first.")
+        raise OperationError(
+            FailureKind.CONFLICT, reason, shell_safe(t"Run `kraft mirrors promote {name}` first.")
+        )
     if not validate_only:
         await ask(target, DELETE_MIRROR, name)
         await wait_until_listed(

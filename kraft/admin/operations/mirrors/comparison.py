@@ -16,6 +16,7 @@ from kafkawire.private.mirrors import (
     ProblemKind,
     RangeComparison,
 )
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import ask
 from kraft.admin.operations.mirrors.obstacles import find_caveats, some_of
@@ -196,5 +197,5 @@ async def _compare(target: Target, asked: ComparedRange) -> RangeComparison:
         return await retry_while_unavailable(target, attempt)
     except OperationError as error:
         if error.kind is FailureKind.UNAVAILABLE:
-            error.next_step = f"See `kraft mirrors describe {asked.name}`."
+            error.next_step = shell_safe(t"See `kraft mirrors describe {asked.name}`.")
         raise

@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.private.mirrors import MirrorSettings, MirrorSource, PlannedTopic
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.mirrors.calls import wait_until_listed
 from kraft.admin.operations.mirrors.changes import put_mirror
@@ -34,7 +35,7 @@ async def plan_mirror(
 ) -> MirrorCreation:
     """Let a broker look at the source. `cluster` is the caller's own way to the source, which may fail."""
     if any(mirror.name == name for mirror in (await read_listing(target)).mirrors):
-        advice = f"Choose another name, or use `kraft mirrors alter {name}`."
+        advice = shell_safe(t"Choose another name, or use `kraft mirrors alter {name}`.")
         raise OperationError(FailureKind.CONFLICT, f"mirror {name!r} exists", advice)
     plan = await put_mirror(target, name, settings, source, validate_only=True)
     left_behind, gaps = await find_left_behind(cluster, settings, plan)

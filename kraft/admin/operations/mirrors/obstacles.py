@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.private.mirrors import GroupProgress, GroupState, MirrorState
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.mirrors.status import (
     MirroredPartition,
     MirroredTopic,
@@ -45,7 +46,9 @@ def find_obstacles(status: MirrorStatus, names: Sequence[str] = ()) -> tuple[Obs
         if not names or problem.topic is None or problem.topic in chosen
     ]
     if status.state == "paused":
-        found.append(Obstacle("the mirror is paused", f"Run `kraft mirrors resume {status.name}`."))
+        found.append(
+            Obstacle("the mirror is paused", shell_safe(t"Run `kraft mirrors resume {status.name}`."))
+        )
     found += (Obstacle(gap, "See `kraft doctor`.") for gap in status.gaps)
     stale = groups_with_differences(status.groups, chosen)
     found += (_of_stale_group(status.name, group) for group in stale)
@@ -76,7 +79,7 @@ def describe_differences(group: GroupProgress) -> str:
 
 
 def _of_stale_group(mirror: str, group: GroupProgress) -> Obstacle:
-    command = f"`kraft {'queues' if group.is_queue else 'groups'} delete {group.group_id}`"
+    command = shell_safe(t"`kraft {'queues' if group.is_queue else 'groups'} delete {group.group_id}`")
     remedy = (
         f"To use the source's offsets, stop the members here, and run {command} here. To keep the offsets "
         f"here, run that command at the source, or take the group out of mirror {mirror}."

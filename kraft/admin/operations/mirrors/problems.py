@@ -1,39 +1,11 @@
 """The problems of mirrors, each with its remedy."""
 
 from collections.abc import Iterable
-from typing import Final
 
 import msgspec
 
 from kafkawire.private.mirrors import MirrorProblem, ProblemKind
-
-_COPY_ANEW: Final = "Copy the partition again from the start: `kraft mirrors truncate {mirror} {topic}`."
-_KEEP: Final = "Keep the copy with `kraft mirrors promote {mirror} {topic} --force`"
-_EXCLUDE: Final = "`kraft mirrors alter {mirror} --exclude {topic}`"
-REMEDIES: Final = {
-    ProblemKind.UNREACHABLE: (
-        "Check that the brokers reach the source's advertised addresses. "
-        "If the source is permanently lost: `kraft mirrors promote {mirror} --force`."
-    ),
-    ProblemKind.LOGIN: "Give the mirror a valid login: `kraft mirrors alter {mirror} --source-config FILE`.",
-    ProblemKind.DENIED: "Allow the mirror's user Read, Describe and DescribeConfigs at the source.",
-    ProblemKind.OTHER_CLUSTER: "Correct the address: `kraft mirrors alter {mirror} --source HOST:PORT`.",
-    ProblemKind.CIRCLE: f"Promote the topic in one of the clusters, or leave the topic out: {_EXCLUDE}.",
-    ProblemKind.TOPIC_EXISTS: f"Delete this cluster's topic, or leave the topic out: {_EXCLUDE}.",
-    ProblemKind.REFUSED: "Fix the cause in this cluster. The mirror retries automatically.",
-    ProblemKind.DELETED: _KEEP + ", or drop the copy with `kraft topics delete {topic}`.",
-    ProblemKind.RECREATED: _KEEP + ", or let the mirror copy it again with `kraft topics delete {topic}`.",
-    ProblemKind.DIVERGED: "Set those records aside: `kraft mirrors truncate {mirror} {topic}`.",
-    ProblemKind.PASSED: _COPY_ANEW,
-    ProblemKind.MISSED_TOMBSTONES: f"After `kraft features upgrade`, mirroring continues. {_COPY_ANEW}",
-    ProblemKind.DAMAGED: "Let an intact replica lead the partition at the source.",
-    ProblemKind.OLD_FORMAT: "Delete those records at the source, or move the topic with `kraft copy`.",
-    ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",
-    ProblemKind.SCHEMAS: (
-        "See docs/registry/moving.md#problems, or leave the registry out: "
-        "`kraft mirrors alter {mirror} --no-schemas`."
-    ),
-}
+from kafkawire.shell_words import shell_safe
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -58,7 +30,7 @@ def with_remedies(mirror: str, problems: Iterable[MirrorProblem]) -> tuple[Probl
         Problem(
             problem.kind,
             problem.detail,
-            REMEDIES[problem.kind].format(mirror=mirror, topic=problem.topic or "TOPIC"),
+            _remedies(mirror, problem.topic or "TOPIC")[problem.kind],
             problem.topic,
             problem.partition,
         )
@@ -66,3 +38,43 @@ def with_remedies(mirror: str, problems: Iterable[MirrorProblem]) -> tuple[Probl
             set(problems), key=lambda problem: (problem.topic or "", problem.partition or 0, problem.detail)
         )
     )
+
+
+def _remedies(mirror: str, topic: str) -> dict[ProblemKind, str]:
+    truncate = shell_safe(t"`kraft mirrors truncate {mirror} {topic}`")
+    exclude = shell_safe(t"`kraft mirrors alter {mirror} --exclude {topic}`")
+    delete = shell_safe(t"`kraft topics delete {topic}`")
+    keep = shell_safe(t"Keep the copy with `kraft mirrors promote {mirror} {topic} --force`")
+    copy_anew = f"Copy the partition again from the start: {truncate}."
+    return {
+        ProblemKind.UNREACHABLE: (
+            shell_safe(
+                t"Check that the brokers reach the source's advertised addresses. "
+                t"If the source is permanently lost: `kraft mirrors promote {mirror} --force`."
+            )
+        ),
+        ProblemKind.LOGIN: shell_safe(
+            t"Give the mirror a valid login: `kraft mirrors alter {mirror} --source-config FILE`."
+        ),
+        ProblemKind.DENIED: "Allow the mirror's user Read, Describe and DescribeConfigs at the source.",
+        ProblemKind.OTHER_CLUSTER: shell_safe(
+            t"Correct the address: `kraft mirrors alter {mirror} --source HOST:PORT`."
+        ),
+        ProblemKind.CIRCLE: f"Promote the topic in one of the clusters, or leave the topic out: {exclude}.",
+        ProblemKind.TOPIC_EXISTS: f"Delete this cluster's topic, or leave the topic out: {exclude}.",
+        ProblemKind.REFUSED: "Fix the cause in this cluster. The mirror retries automatically.",
+        ProblemKind.DELETED: f"{keep}, or drop the copy with {delete}.",
+        ProblemKind.RECREATED: f"{keep}, or let the mirror copy it again with {delete}.",
+        ProblemKind.DIVERGED: f"Set those records aside: {truncate}.",
+        ProblemKind.PASSED: copy_anew,
+        ProblemKind.MISSED_TOMBSTONES: f"After `kraft features upgrade`, mirroring continues. {copy_anew}",
+        ProblemKind.DAMAGED: "Let an intact replica lead the partition at the source.",
+        ProblemKind.OLD_FORMAT: "Delete those records at the source, or move the topic with `kraft copy`.",
+        ProblemKind.UNWRITABLE: "Start the missing brokers, or free disk space. See `kraft doctor`.",
+        ProblemKind.SCHEMAS: (
+            shell_safe(
+                t"See docs/registry/moving.md#problems, or leave the registry out: "
+                t"`kraft mirrors alter {mirror} --no-schemas`."
+            )
+        ),
+    }

@@ -28,6 +28,7 @@ from kafkawire.private.mirrors import (
     MirrorTopics,
     RegistryEntry,
 )
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.mirrors.calls import ask, change_topics, wait_until_listed
 from kraft.admin.operations.mirrors.changes import put_mirror
@@ -194,7 +195,7 @@ class Reversal:
                 raise OperationError(FailureKind.CONFLICT, reason, "Promote the topic there first.")
             if count > copies[name].partitions:
                 reason = f"topic {name!r} has more partitions at {self._old.address}"
-                advice = f"Run `kraft topics alter {name} --partitions {count}` here first."
+                advice = shell_safe(t"Run `kraft topics alter {name} --partitions {count}` here first.")
                 raise OperationError(FailureKind.CONFLICT, reason, advice)
             if state is None or state.state is not MirrorState.MIRRORING:
                 pairs[name] = _Pair(copies[name], topic, state)
@@ -271,8 +272,10 @@ class Reversal:
         if not left.count:
             return left.gaps
         return (
-            f"the ACLs and quotas of {self._old.address} still have {counted(left.count, 'difference')}. "
-            f"Run `kraft mirrors describe {self._name}` there.",
+            shell_safe(
+                t"the ACLs and quotas of {self._old.address} still have {counted(left.count, 'difference')}. "
+                t"Run `kraft mirrors describe {self._name}` there."
+            ),
             *left.gaps,
         )
 

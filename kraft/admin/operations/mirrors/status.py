@@ -28,6 +28,7 @@ from kafkawire.private.mirrors import (
     ProgressQuery,
     is_every_duty_done,
 )
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, not_found, suggestion
 from kraft.admin.operations.mirrors.calls import ask, ask_each
 from kraft.admin.operations.mirrors.problems import Problem, with_remedies
@@ -102,7 +103,7 @@ class MirrorStatus(msgspec.Struct, frozen=True):
         names = matching("mirrored topic", words, known)
         for name in names:
             if name not in known:
-                advice = suggestion(name, known) or f"See `kraft mirrors describe {self.name}`."
+                advice = suggestion(name, known) or shell_safe(t"See `kraft mirrors describe {self.name}`.")
                 reason = f"mirror {self.name!r} has no topic {name!r}"
                 raise OperationError(FailureKind.NOT_FOUND, reason, advice)
         return tuple(known[name] for name in names) or self.topics

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kafkawire.access.acls import AclOperation
 from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid
 from kraft.admin.operations.queues.listing import share_group
@@ -107,7 +108,7 @@ async def dead_letter_topic(target: Target, queue: str) -> str:
         advice = "Name one with `kraft queues alter QUEUE --dead-letters TOPIC`."
         raise OperationError(FailureKind.NOT_FOUND, f"queue {queue!r} has no dead letter topic", advice)
     if not await require_topics(target, [name], missing_ok=True):
-        advice = f"Create it with `kraft queues alter QUEUE --dead-letters {name}`."
+        advice = shell_safe(t"Create it with `kraft queues alter QUEUE --dead-letters {name}`.")
         raise OperationError(
             FailureKind.NOT_FOUND, f"the dead letter topic of {queue!r} does not exist", advice
         )

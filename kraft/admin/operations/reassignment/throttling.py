@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.configs.changes import RATE_KEYS, alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.reassignment.status import PartitionMove, ongoing_moves
@@ -54,15 +55,19 @@ async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> l
         if int(broker.name) not in copying or broker.name in listed:  # an earlier move has set its rate
             continue
         if own := broker.values(ConfigScope.BROKER):
-            rates = " ".join(f"{key}={text or 'RATE'}" for key, text in own.items())
+            rates = [f"{key}={text or 'RATE'}" for key, text in own.items()]
             warnings.append(
-                f"the throttle replaces the rate of broker {broker.name}; "
-                f"after the move, run `kraft configs set --broker {broker.name} {rates}`"
+                shell_safe(
+                    t"the throttle replaces the rate of broker {broker.name}; "
+                    t"after the move, run `kraft configs set --broker {broker.name} {rates}`"
+                )
             )
         if "*" in listed and (added := [key for key in RATE_KEYS if key not in own]):
             warnings.append(
-                f"broker {broker.name} will keep the rate, because a topic throttles all replicas; "
-                f"after the move, run `kraft configs unset --broker {broker.name} {' '.join(added)}`"
+                shell_safe(
+                    t"broker {broker.name} will keep the rate, because a topic throttles all replicas; "
+                    t"after the move, run `kraft configs unset --broker {broker.name} {added}`"
+                )
             )
     return warnings
 

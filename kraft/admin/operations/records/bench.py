@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.producing import RecordDraft, TopicWriter
 from kraft.admin.operations.records.query import RecordQuery
@@ -128,7 +129,7 @@ async def _delete(target: Target, name: str) -> None:
     try:
         await apply_topic_deletion(target, await plan_topic_deletion(target, name, measured=False))
     except OperationError as error:
-        advice = f"Delete the temporary topic with `kraft topics delete {name}`."
+        advice = shell_safe(t"Delete the temporary topic with `kraft topics delete {name}`.")
         raise OperationError(error.kind, error.reason, advice, error.code) from error
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 import msgspec
 
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import invalid, translated, unusable
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import Decoding, ValueFormat
@@ -116,7 +117,7 @@ class ValueEncoder:
                 return bare
             # The readers of a topic without a subject may expect bare values only.
             if not await target.registry.versions(choice.subject):
-                command = f"kraft schemas register {choice.subject} {path}"
+                command = shell_safe(t"kraft schemas register {choice.subject} {path}")
                 bare.notes = (f"the topic has no subject, so no schema id is written; see `{command}`",)
                 return bare
         plan = await plan_registration(target, choice.subject, codec.schema())

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.private.backups import BackupProblem, BackupStatus
+from kafkawire.shell_words import shell_safe
 from kraft.process.events import Events
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.problems import PROBLEMS, backup_end, gather_problems
@@ -87,7 +88,7 @@ class Bucket(LazyPart["BucketService"]):
             Events("broker").warning(
                 "backup.absent",
                 reason="this cluster had a backup, and has none now",
-                advice=f"Run `kraft configs set --cluster {STORE_URL}=URL` with a new prefix.",
+                advice=shell_safe(t"Run `kraft configs set --cluster {STORE_URL}=URL` with a new prefix."),
             )
 
     async def save_before_deletion(

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
 from kafkawire.private.backups import KEPT_FAULT
+from kafkawire.shell_words import shell_safe
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.backups.kept_points import (
     holds_dropped_records,
@@ -72,24 +73,24 @@ class KeptList:
         names = [point.kept_as for point in sorted(self.points) if holds_dropped_records(point.kept_as)]
         if not names:
             return None
-        return (
-            "the bucket has records that a tiered topic lacks, after an unclean election, a clone or a "
-            "return to old disk images. "
-            f"They are kept in {_listed(names)}. "
-            f"Save them with `kraft backups restore TOPIC --at {names[0]} --as NAME --execute`, "
-            f"and then run `kraft backups release {names[0]} --execute`"
+        return shell_safe(
+            t"the bucket has records that a tiered topic lacks, after an unclean election, a clone or a "
+            t"return to old disk images. "
+            t"They are kept in {_listed(names)}. "
+            t"Save them with `kraft backups restore TOPIC --at {names[0]} --as NAME --execute`, "
+            t"and then run `kraft backups release {names[0]} --execute`"
         )
 
     def _fork_line(self) -> str | None:
         names = [point.kept_as for point in sorted(self.points) if marks_fork(point.kept_as)]
         if not names:
             return None
-        return (
-            "the bucket had restore points that this cluster has no record of. Either a clone has used the "
-            "bucket, this cluster is a clone, or it has returned to old disk images. Tiered topics may have "
-            "gained or lost records, and older points may have expired. "
-            f"Compare the topics with {_listed(names)}, "
-            f"and then release each, as with `kraft backups release {names[0]} --execute`"
+        return shell_safe(
+            t"the bucket had restore points that this cluster has no record of. Either a clone has used the "
+            t"bucket, this cluster is a clone, or it has returned to old disk images. Tiered topics may have "
+            t"gained or lost records, and older points may have expired. "
+            t"Compare the topics with {_listed(names)}, "
+            t"and then release each, as with `kraft backups release {names[0]} --execute`"
         )
 
     def _damage_line(self) -> str | None:
@@ -98,9 +99,9 @@ class KeptList:
             return None
         first, *others = (point.kept_as for point in damaged)
         also = f" Also damaged: {_listed(others)}." if others else ""
-        return (
-            f"{KEPT_FAULT} {first} is damaged: {self._faults[damaged[0]]}.{also} "
-            f"Put the object back, or run `kraft backups release {first} --execute`"
+        return shell_safe(
+            t"{KEPT_FAULT} {first} is damaged: {self._faults[damaged[0]]}.{also} "
+            t"Put the object back, or run `kraft backups release {first} --execute`"
         )
 
 

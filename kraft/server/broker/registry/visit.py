@@ -8,6 +8,7 @@ from coordinator.schemas.invariants import check_deletions
 from coordinator.schemas.shard import RegistryShard
 from coordinator.schemas.values import Version
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shell_words import shell_safe
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.coordination.runtime import CoordinatorRuntime
 from kraft.server.broker.registry.roll_call import confirm_leadership, confirm_unused
@@ -64,8 +65,10 @@ class Visit:
             if mirror.holds_registry:
                 raise RegistryError(
                     Code.NOT_PERMITTED,
-                    f"The registry follows the mirror '{mirror.name}'. Register the schema at the source, "
-                    f"or run `kraft mirrors promote {mirror.name}`.",
+                    shell_safe(
+                        t"The registry follows the mirror '{mirror.name}'. "
+                        t"Register the schema at the source, or run `kraft mirrors promote {mirror.name}`."
+                    ),
                 )
 
     def rests_on(self, version: Version) -> None:

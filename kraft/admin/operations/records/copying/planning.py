@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from kafkawire.compression import Compression
 from kafkawire.private.copy_journal import JOURNAL_TOPIC
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.machines import most_replicas
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
@@ -408,8 +409,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         may_grow = self.options.follow and (resumes or way_back.offsets or not has_records)
         if len(existing.partitions) < partitions and not may_grow:
             reason = f"the destination {name} has fewer partitions than the source"
-            advice = (
-                f"Run `kraft topics alter {name} --partitions {partitions}` there, or use `kraft replay`."
+            advice = shell_safe(
+                t"Run `kraft topics alter {name} --partitions {partitions}` there, or use `kraft replay`."
             )
             raise OperationError(FailureKind.CONFLICT, reason, advice)
         require_online(name, destination.offline)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import LIST_MIRRORS, ListedTopic, MirrorState
+from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.records.scanning.ranges import TopicRanges
@@ -59,7 +60,9 @@ class Promotions:
         if listed.state is not MirrorState.STOPPED:
             reason = f"{topic} still mirrors the destination"
             raise OperationError(
-                FailureKind.CONFLICT, reason, f"Run `kraft mirrors promote {listed.mirror}` first."
+                FailureKind.CONFLICT,
+                reason,
+                shell_safe(t"Run `kraft mirrors promote {listed.mirror}` first."),
             )
         return WayBack(listed.stop_offsets)
 

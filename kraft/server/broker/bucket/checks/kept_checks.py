@@ -14,6 +14,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from kafkawire.private.backups import KEPT_FAULT
+from kafkawire.shell_words import shell_safe
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.checks.scrubber import FIRST_SCAN_AFTER
 from kraft.server.broker.bucket.store.listings import exists
@@ -147,9 +148,9 @@ async def missing_point_line(access: BucketAccess) -> str | None:
         store = await access.open(access.image.bucket.url)
         for point in sorted(points.difference(await list_catalogs(store, with_kept=True))):
             if not await exists(store, str(point)) and point in recorded_points(access.image):
-                return (
-                    f"{KEPT_FAULT} {point.kept_as} has lost its catalog {point}, so nothing expires. "
-                    f"Put the object back, or run `kraft backups release {point.kept_as} --execute`"
+                return shell_safe(
+                    t"{KEPT_FAULT} {point.kept_as} has lost its catalog {point}, so nothing expires. "
+                    t"Put the object back, or run `kraft backups release {point.kept_as} --execute`"
                 )
     return None
 

@@ -11,6 +11,7 @@ from typing import Final
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.shell_words import shell_safe
 from kraft.process.events import Events
 from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
@@ -166,14 +167,14 @@ class LogBuilds(Part):
         try:
             await job.build.advance()
         except (DamagedObjectError, MissingObjectError) as error:
-            job.problem = (
-                f"{error}. Put an intact copy there, or discard its records: "
-                f"`kraft configs set --cluster {SKIP_DAMAGED}={job.build.topic}`"
+            job.problem = shell_safe(
+                t"{error}. Put an intact copy there, or discard its records: "
+                t"`kraft configs set --cluster {SKIP_DAMAGED}={job.build.topic}`"
             )
         except StorageFullError as error:
-            job.problem = (
-                f"{error}. Free some space, or add a node and run `kraft reassign plan "
-                f"--topic {job.build.topic} --drain {self._base.identity.node_id} --execute`"
+            job.problem = shell_safe(
+                t"{error}. Free some space, or add a node and run `kraft reassign plan "
+                t"--topic {job.build.topic} --drain {self._base.identity.node_id} --execute`"
             )
             await hand_over(self._base, key)
         except BucketError as error:

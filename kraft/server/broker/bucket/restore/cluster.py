@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.backups import NewerData
+from kafkawire.shell_words import shell_safe
 from kraft.process.events import Events
 from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
@@ -100,7 +101,9 @@ class ClusterRestore:
             await self._base.controller.call(command, TIMEOUT)
         await self._send(CompleteRestore())
         for name in (name for name, mirror in image.mirrors.items() if not mirror.is_stopped):
-            self._events.warning("restore.mirror_paused", advice=f"Run `kraft mirrors resume {name}`.")
+            self._events.warning(
+                "restore.mirror_paused", advice=shell_safe(t"Run `kraft mirrors resume {name}`.")
+            )
 
     def _report_omissions(self, catalog: Catalog, newer: NewerData | None) -> None:
         """Log all that the bucket has, and that the restored cluster will lack."""

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from kafkawire.private.backups import NewerData, RestoreTopic, TopicInBackup
+from kafkawire.shell_words import shell_safe
 from kraft.server.data_directories import id_text
 from kraft.server.object_store.reading import read_catalog
 from kraft.server.object_store.store import ObjectStore
@@ -184,6 +185,8 @@ class TopicSearch:
 
     def _lacks_topic(self, name: CatalogName) -> BucketError:
         return BucketError(
-            f"the restore point {name.number}, from {time_of(name)}, has no topic {self._asked.topic}. "
-            f"`kraft backups describe --at {name.number}` lists its topics"
+            shell_safe(
+                t"the restore point {name.number}, from {time_of(name)}, has no topic {self._asked.topic}. "
+                t"`kraft backups describe --at {name.number}` lists its topics"
+            )
         )
