@@ -1,6 +1,8 @@
 """Filters, and the merge of partitions, without a cluster."""
 
 import json
+from decimal import Decimal
+from operator import eq, ge, gt, le, lt, ne
 
 import msgspec
 import pytest
@@ -38,6 +40,18 @@ async def test_conditions_on_fields():
     assert [
         each for each in conditions if await passes(RecordFilter(fields=(each,)), ORDER)
     ] == holding.split()
+
+
+@pytest.mark.parametrize(
+    "spelled", ["10", "10.0", "1e1", '"10.00"', '"10"', "10.000000000000000001", '"9.5"']
+)
+async def test_all_comparisons_with_a_number_have_one_reading(spelled):
+    value = f'{{"amount":{spelled}}}'.encode()
+    signs = {"=": eq, "!=": ne, "<": lt, "<=": le, ">": gt, ">=": ge}
+    for sign, compare in signs.items():
+        is_expected = compare(Decimal(spelled.strip('"')), 10)
+        assert await passes(RecordFilter(fields=(f"amount{sign}10",)), value) == is_expected
+    assert await passes(RecordFilter(fields=('amount="10"',)), value) == (spelled == '"10"')
 
 
 async def test_fields_are_found_in_decoded_values_and_never_in_broken_values():

@@ -3,12 +3,13 @@
 import operator
 import re
 from collections.abc import Callable, Iterator
+from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
 import msgspec
 
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.records.decoding.values import MALFORMED, to_json
+from kraft.admin.operations.records.decoding.values import MALFORMED
 
 _PATH_ELEMENT: Final = r'\.?(?:"([^"]*)"|([^\s."\[\]=!<>~]++)|\[(-?[0-9]{1,9}|\*?)\])'
 _CONDITION: Final = re.compile(
@@ -25,6 +26,7 @@ _SYNTAX: Final = re.compile(r"""^['"]|[=<>~&|*]|\s(and|or)(\s|$)""", re.IGNORECA
 _PLAIN_NAME: Final = re.compile(r'[^\s."\[\]=!<>~]+')
 _DEEPEST_PATH: Final = 10
 _QUOTING: Final = "Join conditions with && or ||, and put a text in double quotes."
+_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "<": operator.lt,
     "<=": operator.le,
@@ -34,6 +36,18 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 parse_document: Final = msgspec.json.Decoder(float_hook=float).decode
 """Parses JSON. A number beyond the range of floats becomes infinite instead of failing the document."""
+
+
+def _exact_number(text: str) -> Decimal:
+    try:
+        return Decimal(text)
+    except InvalidOperation:  # the exponent has 19 digits or more
+        return Decimal(float(text))
+
+
+parse_exactly: Final = msgspec.json.Decoder(float_hook=_exact_number).decode
+"""Parses JSON for conditions, with all digits of each number."""
+_encode_exactly: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
 class FieldExpression:
@@ -70,7 +84,7 @@ class FieldExpression:
         )
 
     def holds(self, document: object) -> bool:
-        """Whether the document passes."""
+        """Whether a document of `parse_exactly` passes."""
         if self._combine(condition.holds(document) for condition in self.conditions):
             return True
         return self._as_text is not None and self._as_text.holds(document)
@@ -79,8 +93,8 @@ class FieldExpression:
 class FieldCondition:
     """A path, optionally with a comparison. `[]` in the path stands for any element of an array.
 
-    A bare operand matches by value and as text: `id=42` finds 42, 42.0 and "42". `id="42"` finds only text.
-    A document without the field never matches.
+    A bare number compares with numbers, and with texts that spell a number: `id=42` finds 42, 42.0 and
+    "42.00". `id="42"` finds only that text. A document without the field never matches.
 
     A bare operand that looks like syntax is a text, and gives a `doubt`.
     """
@@ -144,13 +158,15 @@ class FieldCondition:
             case "=" | "!=":
                 return self._equals(value) == (self.sign == "=")
             case "~":
-                return self._text in (value if isinstance(value, str) else to_json(value))
+                return self._text in (value if isinstance(value, str) else _encode_exactly(value).decode())
         if _is_number(self._operand):
-            number = _scalar(value) if isinstance(value, str) else value  # Protobuf's JSON quotes an int64
-            return _is_number(number) and _ORDERS[self.sign](number, self._operand)
+            number = _as_number(value)
+            return number is not None and _ORDERS[self.sign](number, self._operand)
         return isinstance(value, str) and _ORDERS[self.sign](value, self._text)
 
     def _equals(self, value: object) -> bool:
+        if _is_number(self._operand):
+            return _as_number(value) == self._operand
         if isinstance(value, str):
             return value == self._text
         return value == self._operand and isinstance(value, bool) == isinstance(self._operand, bool)
@@ -176,10 +192,17 @@ def _step(quoted: str | None, name: str | None, index: str | None) -> str | slic
 
 def _scalar(text: str) -> object:
     try:
-        return parse_document(text)
+        return parse_exactly(text)
     except MALFORMED:
         return text
 
 
 def _is_number(value: object) -> bool:
-    return type(value) in (int, float)
+    return type(value) in (int, Decimal)
+
+
+def _as_number(value: object) -> object:
+    """The one reading of a value as a number, or None. JSON has decimals and Protobuf's int64 as text."""
+    if isinstance(value, str):
+        return _exact_number(value) if _NUMBER.fullmatch(value) else None
+    return value if _is_number(value) else None

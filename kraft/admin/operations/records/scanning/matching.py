@@ -19,7 +19,12 @@ from kraft.admin.operations.errors import suggestion
 from kraft.admin.operations.records.decoding.decoders import RecordDecoder, key_payload, value_payload
 from kraft.admin.operations.records.decoding.group_records import translated_record
 from kraft.admin.operations.records.decoding.values import MALFORMED, plain_value
-from kraft.admin.operations.records.scanning.fields import FieldExpression, field_paths, parse_document
+from kraft.admin.operations.records.scanning.fields import (
+    FieldExpression,
+    field_paths,
+    parse_document,
+    parse_exactly,
+)
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.schemas.prefix import KEY_ID_HEADER
 
@@ -169,7 +174,7 @@ class RecordMatcher:
         if self._needle not in text and _BACKSLASH not in text:
             return False
         try:
-            document = parse_document(text)
+            document = parse_exactly(text)
             passes = all(expression.holds(document) for expression in self._fields)
         except MALFORMED:
             return False
