@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.errors import OutcomeUnknownError, replaced
+from kraft.sdk.arrow.extra import DECIMAL_SCALE, frame_builder
 from kraft.sdk.errors import TopicExistsError, UsageError, explain, explained
 from kraft.sdk.outgoing import (
     EncodedChunk,
@@ -243,16 +244,18 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         since: datetime | int | None = None,
         partitions: Collection[int] | None = None,
         headers: bool = False,
+        decimal_scale: int = DECIMAL_SCALE,
     ) -> pyarrow.Table:
         """Read the records that the topic has now into an Arrow table. Needs the extra `arrow`.
 
         Each field of the values is a column, followed by `_key`, `_partition`, `_offset`, `_timestamp` and,
         with `headers`, `_headers`. Rows are ordered by partition and offset. `since` is as in `seek_time`.
+
+        A `Decimal` gets 38 digits, `decimal_scale` of them after the point, and is never rounded.
         """
-        from kraft.sdk.arrow.extra import frame_builder
         from kraft.sdk.reading.whole_topic import read_whole
 
-        frame = frame_builder(self, headers=headers)
+        frame = frame_builder(self, headers=headers, decimal_scale=decimal_scale)
         await read_whole(
             self, lambda batch: frame.add(batch.topic_partition, batch._records), since, partitions
         )

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Unpack
 
 from kafkawire.errors import KafkaError
+from kraft.sdk.arrow.extra import DECIMAL_SCALE
 from kraft.sdk.outgoing import HeadersLike, RecordMetadata
 from kraft.sdk.topic import AsyncTopic
 from kraft.sync.loop_thread import LoopSource, LoopThread
@@ -152,9 +153,16 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
         since: datetime | int | None = None,
         partitions: Collection[int] | None = None,
         headers: bool = False,
+        decimal_scale: int = DECIMAL_SCALE,
     ) -> pyarrow.Table:
         """Read the records that the topic has now into an Arrow table. Needs the extra `arrow`."""
-        return self._loop.call(self.twin.to_arrow, since=since, partitions=partitions, headers=headers)
+        return self._loop.call(
+            self.twin.to_arrow,
+            since=since,
+            partitions=partitions,
+            headers=headers,
+            decimal_scale=decimal_scale,
+        )
 
     def process(self, *, until_end: bool = False, **options: Unpack[ProcessOptions]) -> Processor[K, V]:
         """Turn records into records exactly once: `for tx in topic.process(group="billing")`."""

@@ -5,8 +5,9 @@ constraints and validators, and a missing field or an unknown symbol sends the r
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, date, datetime, time
-from decimal import Decimal
+from decimal import Context, Decimal, DecimalException, Inexact, InvalidOperation
 from functools import lru_cache, partial
 from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
@@ -15,6 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from msgspec import inspect
 
+from kraft.sdk.arrow.extra import DECIMAL_DIGITS
 from kraft.sdk.arrow.untyped import as_text
 from kraft.sdk.record_types import (
     asked_name,
@@ -28,6 +30,10 @@ from kraft.sdk.record_types import (
 
 class NeedsDecodingError(Exception):
     """Only the type's decoder can tell the values of these records."""
+
+
+class UnfitDecimalError(Exception):
+    """A decimal has more digits than its column, or is not finite. The argument is the decimal."""
 
 
 def _same(value: Any) -> Any:
@@ -63,8 +69,21 @@ def _among(symbols: pa.Array, found: pa.Array) -> pa.Array:
     return found
 
 
-def _decimal_text(number: Decimal) -> str:
-    return format(number, "f") if number.is_finite() and abs(number.adjusted()) < 100 else str(number)
+def _decimal(scale: int) -> ColumnType:
+    kind = pa.decimal128(DECIMAL_DIGITS, scale)
+    # Arrow's cast gets only texts that fit. The type's decoder reads the others.
+    whole = f"0|[1-9][0-9]{{0,{DECIMAL_DIGITS - scale - 1}}}" if scale < DECIMAL_DIGITS else "0"
+    fraction = rf"(\.[0-9]{{1,{scale}}})?" if scale else ""
+    pattern = f"^-?({whole}){fraction}$"
+    plain = partial(_with_scale, Decimal(f"1e-{scale}"))
+    return ColumnType(kind, plain, pa.string(), lambda texts: _matching(pattern, texts).cast(kind))
+
+
+def _with_scale(unit: Decimal, number: Decimal) -> Decimal:
+    if number.is_finite():
+        with suppress(DecimalException):
+            return number.quantize(unit, context=_EXACT)
+    raise UnfitDecimalError(number)
 
 
 def _utc_time(value: time) -> time:
@@ -77,7 +96,7 @@ def _utc_time(value: time) -> time:
 _TEXT = ColumnType(pa.string(), as_text, is_optional=True)
 _MOMENT = pa.timestamp("us", "UTC")
 _UUID = "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
-_DECIMAL = r"^-?(0|[1-9][0-9]{0,40})(\.[0-9]{1,40})?$"
+_EXACT = Context(prec=DECIMAL_DIGITS, traps=[Inexact, InvalidOperation])
 _SCALARS: dict[type, ColumnType] = {
     inspect.BoolType: ColumnType(pa.bool_(), parsed=pa.bool_()),
     inspect.IntType: ColumnType(pa.int64(), parsed=pa.int64()),
@@ -90,31 +109,41 @@ _SCALARS: dict[type, ColumnType] = {
     inspect.TimeType: ColumnType(pa.time64("us"), _utc_time),
     inspect.TimeDeltaType: ColumnType(pa.duration("us")),
     inspect.UUIDType: ColumnType(pa.string(), str, pa.string(), partial(_matching, _UUID)),
-    inspect.DecimalType: ColumnType(pa.string(), _decimal_text, pa.string(), partial(_matching, _DECIMAL)),
 }
 _PLAIN_CONFIG = {"frozen", "title", "alias_generator", "from_attributes", "serialize_by_alias"}
 _PLAIN_CONFIG |= {"populate_by_name", "validate_by_name", "validate_by_alias", "validate_assignment"}
 """The settings of a pydantic model that neither change nor refuse a parsed value."""
 
 
+class _Nesting(NamedTuple):
+    """The surroundings of a type: the scale of decimals, and the enclosing classes."""
+
+    decimal_scale: int
+    classes: tuple[type, ...] = ()
+
+    def within(self, cls: type) -> _Nesting:
+        return self._replace(classes=(*self.classes, cls))
+
+
 @lru_cache(256)
-def column_type(kind: Any) -> ColumnType | None:
+def column_type(kind: Any, decimal_scale: int) -> ColumnType | None:
     """The column type of a topic's keys or values, or None if the columns must follow from the records."""
     if classes := event_classes(kind):
-        return _events(classes)
+        return _events(classes, _Nesting(decimal_scale))
     try:
         node = inspect.type_info(resolved(kind))
     except TypeError:
         return None
     while isinstance(node, inspect.Metadata):
         node = node.type
-    if kind is None or isinstance(node, inspect.DictType) or (found := _column(node, ())) is _TEXT:
+    if kind is None or isinstance(node, inspect.DictType):
         return None
-    return found
+    found = _column(node, _Nesting(decimal_scale))
+    return None if found is _TEXT else found
 
 
-def _column(node: inspect.Type, outer: tuple[type, ...]) -> ColumnType:
-    """`outer` are the enclosing classes. A class that contains itself becomes text."""
+def _column(node: inspect.Type, outer: _Nesting) -> ColumnType:
+    """A class that contains itself becomes text."""
     match node:
         case inspect.Metadata():
             return _column(node.type, outer)
@@ -133,11 +162,13 @@ def _column(node: inspect.Type, outer: tuple[type, ...]) -> ColumnType:
         case inspect.DictType():
             return _map(_column(node.key_type, outer), _column(node.value_type, outer))
         case inspect.DataclassType() | inspect.StructType() | inspect.TypedDictType() if (
-            node.cls not in outer
+            node.cls not in outer.classes
         ):
-            return _struct(node.fields, (*outer, node.cls), is_plain=_is_plain_class(node))
-        case inspect.CustomType() if hasattr(node.cls, "model_fields") and node.cls not in outer:
-            return _struct(model_fields(node.cls), (*outer, node.cls), is_plain=_is_plain_model(node.cls))
+            return _struct(node.fields, outer.within(node.cls), is_plain=_is_plain_class(node))
+        case inspect.CustomType() if hasattr(node.cls, "model_fields") and node.cls not in outer.classes:
+            return _struct(model_fields(node.cls), outer.within(node.cls), is_plain=_is_plain_model(node.cls))
+        case inspect.DecimalType():
+            return _decimal(outer.decimal_scale)
     if (scalar := _SCALARS.get(type(node))) is None:
         return _TEXT
     return scalar if node == type(node)() else scalar._replace(parsed=None)  # the type has constraints
@@ -167,7 +198,7 @@ def _map(key: ColumnType, value: ColumnType) -> ColumnType:
     return ColumnType(pa.map_(key.arrow, value.arrow), plain)
 
 
-def _struct(fields: Sequence[inspect.Field], outer: tuple[type, ...], *, is_plain: bool) -> ColumnType:
+def _struct(fields: Sequence[inspect.Field], outer: _Nesting, *, is_plain: bool) -> ColumnType:
     columns = {field.name: _column(field.type, outer) for field in fields}
     # The parser gives null for a missing field.
     may_be_null = [
@@ -198,7 +229,7 @@ def _row(columns: Mapping[str, ColumnType], value: object) -> dict[str, object]:
     return {name: column.item(getattr(value, name, None)) for name, column in columns.items()}
 
 
-def _events(classes: tuple[type, ...]) -> ColumnType:
+def _events(classes: tuple[type, ...], outer: _Nesting) -> ColumnType:
     """The fields of all classes of a union, and the class's name as `_type`."""
     columns: dict[type, dict[str, ColumnType]] = {}
     kinds: dict[str, pa.DataType] = {}
@@ -206,7 +237,7 @@ def _events(classes: tuple[type, ...]) -> ColumnType:
     for cls in classes:
         node: Any = inspect.type_info(cls)
         fields = model_fields(cls) if hasattr(cls, "model_fields") else node.fields
-        columns[cls] = {field.name: _column(field.type, (cls,)) for field in fields}
+        columns[cls] = {field.name: _column(field.type, outer.within(cls)) for field in fields}
         mixed |= {
             name
             for name, column in columns[cls].items()

@@ -10,7 +10,7 @@ from kafkawire.batches.columns import RecordHeaders
 from kafkawire.errors import KafkaError
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
-from kraft.sdk.arrow.column_types import ColumnType, column_type
+from kraft.sdk.arrow.column_types import ColumnType, UnfitDecimalError, column_type
 from kraft.sdk.arrow.own_avro import own_avro_array
 from kraft.sdk.arrow.parsing import parsed_array
 from kraft.sdk.arrow.raw_columns import RawColumns, Span, decoded_columns, raw_columns
@@ -49,10 +49,12 @@ class _Waiting:
 class FrameBuilder:
     """Takes each partition's records in their order. The methods raise DeserializationError."""
 
-    def __init__(self, source: RecordSource[Any, Any], *, headers: bool) -> None:
+    def __init__(self, source: RecordSource[Any, Any], *, headers: bool, decimal_scale: int) -> None:
         self._source = source
         self._has_headers = headers
-        self._key, self._value = map(column_type, declared_types(source))
+        key_type, value_type = declared_types(source)
+        self._key = column_type(key_type, decimal_scale)
+        self._value = column_type(value_type, decimal_scale)
         self._waiting: dict[TopicPartition, _Waiting] = {}
         self._chunks: dict[TopicPartition, list[_Chunk]] = {}
 
@@ -166,7 +168,18 @@ def _decoded(
 def _typed(
     part: str, column: ColumnType, values: Iterable[object], partition: TopicPartition, raw: RawColumns
 ) -> pa.Array:
-    items = list(map(column.item, values))
+    items: list[object] = []
+    try:
+        items.extend(map(column.item, values))  # keeps the items before a failure
+    except UnfitDecimalError as error:
+        offset = raw.offsets[len(items)].as_py()
+        raise DeserializationError(
+            f"The {part} at offset {offset} of {partition.topic}-{partition.partition} has the decimal "
+            f"{error}, which does not fit its Arrow column. Choose the digits after the point with "
+            "decimal_scale=, or read the topic as records.",
+            *partition,
+            offset,
+        ) from None
     try:
         return pa.array(items, column.arrow)
     except UNFIT:

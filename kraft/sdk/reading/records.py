@@ -15,7 +15,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.task_errors import dead_letter_error
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
-from kraft.sdk.arrow.extra import frame_builder
+from kraft.sdk.arrow.extra import DECIMAL_SCALE, frame_builder
 from kraft.sdk.errors import DeserializationError, UsageError
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.serializers import BYTES
@@ -181,9 +181,9 @@ class ConsumerRecords[K, V](Sequence[ConsumerRecord[K, V]]):
                 )
         return values
 
-    def to_arrow(self, *, headers: bool = False) -> pyarrow.Table:
+    def to_arrow(self, *, headers: bool = False, decimal_scale: int = DECIMAL_SCALE) -> pyarrow.Table:
         """The batch as a table with the columns of `Topic.to_arrow`. Needs the extra `arrow`."""
-        frame = frame_builder(self._source, headers=headers)
+        frame = frame_builder(self._source, headers=headers, decimal_scale=decimal_scale)
         frame.add(self.topic_partition, self._records)
         return frame.table()
 

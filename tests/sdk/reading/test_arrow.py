@@ -83,21 +83,44 @@ def fetched(rows: list[Any], first: int = 0, **options: Any) -> FetchedBatch:
     return FetchedBatch(read_header(data), data[BATCH_OVERHEAD:], first)
 
 
-def columns(kind: Any, *values: bytes | None, decodes: bool = True) -> dict[str, list[Any]]:
+def columns(kind: Any, *values: bytes | None, decodes: bool = True, **options: int) -> dict[str, list[Any]]:
     """The columns of stored values. Without `decodes`, Arrow's parser must read them."""
     topic = kraft.connect("127.0.0.1:9092").topic("t", value=kind)
     if not decodes:
         topic.decode_value = None
     records = LazyRecords([fetched([(0, None, each) for each in values])], range(len(values)))
-    table = kraft.Batch(topic, kraft.TopicPartition("t", 0), records, 0).to_arrow()
+    table = kraft.Batch(topic, kraft.TopicPartition("t", 0), records, 0).to_arrow(**options)
     table.validate(full=True)
     return table.drop_columns(table.column_names[-4:]).to_pydict()
+
+
+Priced = make_dataclass("Priced", [("price", Decimal)])
+
+
+@pytest.mark.parametrize("text", ['"120.50"', "120.5", '"1.205E+2"', f'"120.5{"0" * 60}"'])
+def test_a_decimal_is_a_number_in_any_spelling(text: str) -> None:
+    value = f'{{"price":{text}}}'.encode()
+    assert str(columns(Priced, value)["price"][0]) == "120.5" + "0" * 17
+    assert str(columns(Priced, value, decimal_scale=2)["price"][0]) == "120.50"
+
+
+@pytest.mark.parametrize(
+    ("text", "scale"), [("0.125", 2), ("0.5", 0), ("1e-19", 18), ("1" + "0" * 20, 18), ("1", 38), ("NaN", 18)]
+)
+def test_a_decimal_is_never_rounded(text: str, scale: int) -> None:
+    with pytest.raises(kraft.DeserializationError, match=r"offset 1 of t-0.*decimal_scale"):
+        columns(Priced, b'{"price":"0"}', f'{{"price":"{text}"}}'.encode(), decimal_scale=scale)
+
+
+def test_a_scale_that_arrow_lacks_is_refused() -> None:
+    with pytest.raises(kraft.UsageError, match="0 to 38"):
+        columns(Priced, b'{"price":"0"}', decimal_scale=39)
 
 
 def test_the_parser_and_the_decoder_give_the_same_columns() -> None:
     wide = Wide(AT, AT.date(), UUID(int=1), Decimal("1.10"), Colour.RED, 2, [Order("ä", 1)])
     data = msgspec.json.encode(wide)
-    plain = {"token": str(wide.token), "price": "1.10", "colour": "red", "lines": [{"id": "ä", "cents": 1}]}
+    plain = {"token": str(wide.token), "colour": "red", "lines": [{"id": "ä", "cents": 1}]}
     expected = {name: [value, None] for name, value in (vars(wide) | plain).items()}
     assert columns(Wide | None, data, None, decodes=False) == expected
     assert columns(Wide | None, msgspec.json.format(data), None, decodes=False) == expected
