@@ -116,7 +116,7 @@ class _Trial:
             await self._catch_up(table)
             cells = (f"{column.in_duckdb.format(name)} AS {name}" for name, column in table.columns.items())
             query = f'SELECT {", ".join(cells)}, _error FROM "{_topic_of(table.name)}"'
-            result = await run_query(self._target, query)
+            result = await run_query(self._target, query, allow_incomplete=True)
             found = json.loads(msgspec.json.encode(as_documents(result.table)), parse_float=Decimal)
             expected = table.rows()
             differences = sorted(set(_differences(table, found, expected)))
@@ -149,7 +149,7 @@ class _Trial:
     async def _warnings(self, table: SourceTable) -> str:
         await self._catch_up(table)
         query = f'SELECT count(*) FROM "{_topic_of(table.name)}"'
-        return " ".join((await run_query(self._target, query)).warnings)
+        return " ".join((await run_query(self._target, query, allow_incomplete=True)).warnings)
 
 
 def _differences(

@@ -21,7 +21,8 @@
     defaults    the defaults of the latest schemas, for a query
     views       the SQL that shows each field as one column
     field_usage how a query uses each field
-    doubts      the warnings about the fields that a query uses
+    text_fields reads texts as numbers or times where a query needs that
+    doubts      the reasons to doubt the fields that a query uses
     moments     the records that a query sees: whole transactions
     statements  splits a script, and finds the topics that a query names
     sql         runs a query of `kraft sql`

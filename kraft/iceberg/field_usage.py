@@ -1,4 +1,4 @@
-"""Finds in a query's syntax tree how the query uses each field, so that it gets only the warnings for that.
+"""Finds in a query's syntax tree how the query uses each field, which decides how the field is read.
 
 A field is followed through aliases, subqueries, and the functions that return one of their arguments. Any
 other function, and every cast, makes a new value. So `max(price)` orders the field `price`, also by way of
@@ -21,13 +21,14 @@ class Use(Flag):
     """An expression names the field. `SELECT *` does not."""
     EQUATED = auto()
     ORDERED = auto()
-    """The field is sorted, compared by `<` and its like, or aggregated like a number."""
+    """The field is sorted, compared by `<` and its like, or used like a number."""
     TESTED_FOR_NULL = auto()
 
 
 _ORDERING: Final = re.compile(
     r"compare_((less|greater)than\w*|(not_)?between)|greatest|least|(approx_)?quantile\w*|median|mad"
     r"|(list_|array_)?(min|max|sum|avg|mean|(reverse_)?sort)|(stddev|var)(iance|_pop|_samp)?"
+    r"|[-+*/%]|//|abs|round"
 )
 _ORDERING_BY_SECOND: Final = re.compile(r"arg_?(min|max)(_null)?|(min|max)_by")
 _EQUATING: Final = re.compile(r"compare_((not)?equal|(not_)?in|(not_)?distinct_from)")
@@ -103,6 +104,10 @@ class FieldUsage:
     def of(self, table: TableName, name: str) -> Use:
         """All uses of one field."""
         return self._uses[table, name.casefold()]
+
+    def names_read(self, table: TableName) -> set[str]:
+        """The fields of one table that an expression names, in lower case."""
+        return {name for (owner, name), use in self._uses.items() if owner == table and use & Use.READ}
 
     def _note(self, use: Use, fields: _Fields) -> _Fields:
         for field in fields:
@@ -245,6 +250,8 @@ class FieldUsage:
         if operands and _EXTRACTING.fullmatch(operation):
             names = [child["text"] for child in node["children"][1:] if "text" in child]
             return self._note(Use.READ, _within(operands[0], names))
+        if _EQUATING.fullmatch(operation) and any(map(_is_number, _arguments(node))):
+            self._note(Use.ORDERED, _NONE.union(*operands))  # DuckDB would round '10.4' to equal 10
         return self._apply(operation, operands)
 
     def _apply(self, operation: str, operands: list[_Fields]) -> _Fields:
@@ -266,6 +273,14 @@ class FieldUsage:
 
 def _operation(node: SyntaxNode) -> str:
     return str(node.get("function_name") or node["type"]).lower()
+
+
+def _arguments(node: SyntaxNode) -> list[SyntaxNode]:
+    return node.get("children") or [node[side] for side in ("left", "right") if side in node]
+
+
+def _is_number(node: SyntaxNode) -> bool:
+    return bool(node.get("is_number"))
 
 
 def _joined(columns: Iterable[_Column]) -> _Fields:

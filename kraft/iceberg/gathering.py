@@ -117,6 +117,8 @@ class TopicRows:
         self.settings = opened.settings
         self.files = files
         self.draft = draft
+        self.doubts: list[str] = []
+        """The known reasons for which the rows are incomplete or wrong, whichever fields a query reads."""
 
     @classmethod
     async def open(cls, cluster: ClusterClient, topic: CachedTopic, scratch: Path) -> TopicRows:
@@ -155,7 +157,8 @@ class TopicRows:
         try:
             unconfirmed = await take_latest_defaults(columns, self.topic, registry)
         except RegistryError as error:
-            return [f"{self.topic}: defaults may be missing or outdated. {error}"]
+            self.doubts.append(f"{self.topic}: defaults may be missing or outdated. {error}")
+            return []
         if not unconfirmed:
             return []
         return [

@@ -14,7 +14,7 @@ _TYPED_NAME: Final = re.compile(r"(.*)_([a-z]+)(?:_[0-9]+)?", re.DOTALL)
 _BEFORE_WIDENING: Final = {"long": "int", "double": "float"}
 _DATE: Final = r"[1-9]\d{3}-\d\d-\d\d"
 _TIME: Final = r"[T ]([01]\d|2[0-3]):[0-5]\d:[0-5]\d(\.\d{1,9})?"
-_TIME_FORMATS: Final = {
+TIME_FORMATS: Final = {
     "DATE": f"^{_DATE}$",
     "TIMESTAMP": f"^{_DATE}({_TIME})?$",
     "TIMESTAMPTZ": rf"^{_DATE}({_TIME}(Z|[+-](0\d|1[0-5])(:?[0-5]\d)?)?)?$",
@@ -88,14 +88,14 @@ def has_any_time(texts: pa.Array) -> bool:
     """Whether some text has the format of a time. The test of one byte spares most texts the pattern."""
     after_year = pc.binary_slice(texts.cast(pa.binary()), len("2026"), len("2026-"))
     candidates = texts.filter(pc.starts_with(after_year, "-"))
-    return bool(pc.match_substring_regex(candidates, _TIME_FORMATS["TIMESTAMPTZ"]).true_count)
+    return bool(pc.match_substring_regex(candidates, TIME_FORMATS["TIMESTAMPTZ"]).true_count)
 
 
 def common_time_type(so_far: str, texts: pa.Array) -> str:
     """The narrowest type for these texts and for the times of the type `so_far`. Empty if there is none."""
-    types = list(_TIME_FORMATS)
+    types = list(TIME_FORMATS)
     for name in types[types.index(so_far) :]:
-        if not pc.match_substring_regex(texts, _TIME_FORMATS[name]).false_count:
+        if not pc.match_substring_regex(texts, TIME_FORMATS[name]).false_count:
             try:
                 pc.utf8_slice_codeunits(texts, 0, len("2026-01-01")).cast(pa.date32())
             except pa.ArrowInvalid:  # such as February 30

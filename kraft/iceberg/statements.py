@@ -22,6 +22,14 @@ SyntaxNode = dict[str, Any]
 class QueryError(Exception):
     """A query is invalid, or has failed. The message is one line."""
 
+    def __init__(self, message: str, advice: str = "") -> None:
+        super().__init__(message)
+        self.advice = advice
+
+
+class DoubtfulResultError(QueryError):
+    """The result would be incomplete, or is known to differ from what the records mean."""
+
 
 def _token_starts(text: str) -> list[int]:
     """Positions in the text's UTF-8. Comments are no tokens."""
@@ -62,10 +70,16 @@ def syntax_tree(database: duckdb.DuckDBPyConnection, text: str) -> SyntaxNode:
 
 
 def _in_one_form(node: SyntaxNode) -> SyntaxNode:
-    """Give each call its `children`, and each constant its `text`. DuckDB 1 and 2 differ in both."""
+    """Give each call its `children`, and each constant its `text` and `is_number`, in DuckDB 1 and 2."""
     if node.get("class") == "CONSTANT":
-        text = node["literal"].get("text") if "literal" in node else node["value"].get("value")
-        return {"class": "CONSTANT", "type": node["type"], "alias": node["alias"], "text": str(text)}
+        if "literal" in node:
+            text = node["literal"].get("text")
+            is_number = node["literal"].get("kind") in ("INTEGER", "NUMERIC")
+        else:
+            text = node["value"].get("value")
+            is_number = type(text) in (int, float)
+        kept = {key: node[key] for key in ("class", "type", "alias")}
+        return kept | {"text": str(text), "is_number": is_number}
     if "class" in node and (arguments := node.pop("arguments", None)):
         node["children"] = [argument["expression"] for argument in arguments]
     return node
@@ -74,6 +88,12 @@ def _in_one_form(node: SyntaxNode) -> SyntaxNode:
 def named_tables(tree: SyntaxNode) -> list[tuple[str, ...]]:
     """The names in the FROM clauses, each split at its unquoted dots. Raises QueryError."""
     return sorted(set(_table_names(tree)))
+
+
+def only_describes(tree: SyntaxNode) -> bool:
+    """Whether a query lists columns or tables, and so reads no rows."""
+    source = tree.get("from_table", {})
+    return bool(source.get("type") == "SHOW_REF" and source["show_type"] != "SUMMARY")
 
 
 def _copied_sources(text: str) -> Iterator[str]:

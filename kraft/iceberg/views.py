@@ -8,7 +8,7 @@ part.
 
 import itertools
 import json
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import pyarrow as pa
@@ -17,11 +17,11 @@ from kraft.iceberg.columns import OWN_COLUMNS, Columns, placeholders_meaning
 from kraft.iceberg.debezium import may_be_one_source_type
 from kraft.iceberg.doubts import FieldDoubts
 from kraft.iceberg.field_usage import Use
+from kraft.iceberg.text_fields import MOST_DIGITS, TextField
 from kraft.sdk.arrow.decoders.shapes import MOMENT, same
 
 _EXACT_IN_DOUBLE: Final = 2**53
 _DIGITS_OF_LONG: Final = 19
-_MOST_DIGITS: Final = 38
 _WITNESSES: Final = 3
 _LACKS_DEFAULT: Final = "{} may be null instead of its default in the rows of older schemas"
 _CHANGED_TYPE: Final = (
@@ -31,9 +31,6 @@ _CHANGED_TYPE: Final = (
 _UNKNOWN_ORIGIN: Final = (
     "An older release has not recorded that column's field. "
     "`kraft iceberg drop` rebuilds the table from the topic's remaining records"
-)
-_AMONG_OTHERS: Final = (
-    "{} has times among other or unchecked values, so it is compared as text. Use try_cast to get the times"
 )
 _TIMES_AS_TEXT: Final = "the query uses a time as text, so {} is compared as text. Cast that time to VARCHAR"
 
@@ -63,6 +60,8 @@ class _Value(NamedTuple):
     """Turns a condition on this value, which may lie within lists, into a condition on the row."""
     as_list: Callable[[str], str] = same
     """Turns a list that is made of this value into one list for the whole row."""
+    has_times: bool = False
+    """The field has times as text, among other or unchecked values."""
 
     def part(self, name: str) -> str:
         return f"struct_extract({self.sql}, {literal(name)})" if self.sql else f"stored.{quoted(name)}"
@@ -74,8 +73,9 @@ class _Value(NamedTuple):
 class View:
     """One topic as one query sees it. `has_row` tests a condition on the relation `stored`.
 
-    `names` are the names that the query spells. `warning_call` turns a warning into a condition that is
-    always true. The query gets the warning if it evaluates that condition.
+    `names` are the names that the query spells. `doubt_call` turns a doubt into a condition that is
+    never false. The doubt holds if the query evaluates that condition. `text_types` has the SQL types of
+    those `text_fields` that the query does not read as text.
     """
 
     def __init__(
@@ -83,17 +83,22 @@ class View:
         columns: Columns,
         names: Collection[str],
         has_row: Callable[[str], bool],
-        warning_call: Callable[[str], str],
+        doubt_call: Callable[[str], str],
         *,
         parses_times: bool,
         follows_database: bool,
+        text_types: Mapping[TextField, str],
     ) -> None:
         self.doubts = FieldDoubts()
+        self.text_fields: list[TextField] = []
+        self.rest_column: str | None = None
+        """The expression for `_rest`, if the topic has that column."""
+        self._text_types = text_types
         self._columns = columns
         self._names = names
         self._lowered_names = set(map(str.casefold, names))
         self._has_row = has_row
-        self._warning_call = warning_call
+        self._doubt_call = doubt_call
         self._parses_times = parses_times
         self._follows_database = follows_database
         self._variables = (f"item{number}" for number in itertools.count())
@@ -106,7 +111,8 @@ class View:
         own = {name: row.part(name) for name in OWN_COLUMNS}
         for column in row.kind:
             if self._columns.origin(column).is_rest:
-                own[column.name] = f"{row.part(column.name)}::JSON"
+                self.rest_column = f"{row.part(column.name)}::JSON"
+                own[column.name] = self.rest_column
         return self._fields(row, list(own)) | own
 
     def _has_value(self, value: _Value, condition: str) -> bool:
@@ -127,8 +133,8 @@ class View:
                     name += "_"
                 self.doubts.aliases[field].add(name)
                 if field in self._names and name.casefold() not in self._lowered_names:
-                    warning = f"the field {field} is the column {name}, since SQL has another of its name"
-                    self.doubts.add(Use.READ, warning, field)
+                    reason = f"the field {field} is the column {name}, since SQL has another of its name"
+                    self.doubts.add(Use.READ, reason, field)
             taken.add(name.casefold())
             shown[name] = self._noting_missing_default(self._field(struct, family), struct, family)
             for column in family:
@@ -145,7 +151,7 @@ class View:
         """The columns of each field. The rows decide about a column whose origin is a guess.
 
         One field never fills two columns of a row. So if some row has both `price` and `price_string`, these
-        are two fields. A row with only `price_string` can mean either, and the query gets a warning.
+        are two fields. A row with only `price_string` can mean either, which puts the query in doubt.
         """
         families: dict[str, list[pa.Field]] = {}
         for field, (first, *others) in self._columns.by_field(struct.kind).items():
@@ -159,8 +165,8 @@ class View:
                         owner = column.name
                     if is_ever_alone:
                         verb = "includes" if owner == field else "does not include"
-                        warning = f"{field} {verb} the values of {column.name}. {_UNKNOWN_ORIGIN}"
-                        self.doubts.add(Use.READ, warning, field)
+                        reason = f"{field} {verb} the values of {column.name}. {_UNKNOWN_ORIGIN}"
+                        self.doubts.add(Use.READ, reason, field)
                 families.setdefault(owner, []).append(column)
         return families
 
@@ -180,7 +186,7 @@ class View:
         has_only_times = len(family) == 1 and origins[0].time_type
         field = origins[0].field
         if not has_only_times and any(origin.has_times for origin in origins):
-            self.doubts.add(Use.ORDERED, _AMONG_OTHERS.format(field), field)
+            values = [value._replace(has_times=True) for value in values]
         elif has_only_times and origins[0].time_type != "DATE" and not self._parses_times:
             self.doubts.add(Use.ORDERED | Use.EQUATED, _TIMES_AS_TEXT.format(field), field)
         if len(family) > 1:
@@ -212,7 +218,7 @@ class View:
         return " OR ".join(f"{struct.part(column.name)} IS NOT NULL" for column in witnesses)
 
     def _noting_missing_default(self, sql: str, struct: _Value, family: Sequence[pa.Field]) -> str:
-        """Let the query itself raise a warning if it reads a null where a default may be due.
+        """Let the query itself raise a doubt if it reads a null where a default may be due.
 
         Each null is suspect once some record's schema has lacked the field, unless the row is known to have
         another type of record. Releases before 0.17.0 did not record whether a required field has a default.
@@ -231,8 +237,8 @@ class View:
                 f"NOT ({self._is_of_type(struct, struct.kind, other)})"
                 for other in sorted(other_types - {""})
             )
-        warn = self._warning_call(_LACKS_DEFAULT.format(origins[0].field))
-        return f"coalesce({sql}, CASE WHEN {' AND '.join(conditions)} THEN if({warn}, NULL, {sql}) END)"
+        doubt = self._doubt_call(_LACKS_DEFAULT.format(origins[0].field))
+        return f"coalesce({sql}, CASE WHEN {' AND '.join(conditions)} THEN if({doubt}, NULL, {sql}) END)"
 
     def _in_one_type(self, values: Sequence[_Value]) -> list[str]:
         """An expression for each value, all of the same type."""
@@ -298,8 +304,8 @@ class View:
             )
             sql = f"struct_pack({', '.join(parts)})"
             if value is not filled and any(self._columns.origin(field).has_default for field in filled.kind):
-                warn = self._warning_call(_LACKS_DEFAULT.format(f"a field of {value.field}"))
-                sql = f"CASE WHEN {warn} THEN {sql} END"
+                doubt = self._doubt_call(_LACKS_DEFAULT.format(f"a field of {value.field}"))
+                sql = f"CASE WHEN {doubt} THEN {sql} END"
             return value.unless_null(sql)
 
         return [value.sql if value is filled and is_as_stored else packed(value) for value in values]
@@ -307,15 +313,13 @@ class View:
     def _scalars(self, values: Sequence[_Value]) -> list[str]:
         kinds = {value.kind for value in values}
         if len(kinds) == 1:
-            if kinds == {pa.string()}:
-                self._add_texts(values)
-            return [value.sql for value in values]
+            expressions = [value.sql for value in values]
+            return self._texts(values, expressions) if kinds == {pa.string()} else expressions
         if self._follows_database and any(map(is_number, kinds)):  # MySQL's BOOLEAN is a TINYINT
             kinds.discard(pa.bool_())
         common = _common_type(kinds)
         if common is None or (common == "DOUBLE" and any(map(self._has_huge_integer, values))):
-            self._add_texts(values)
-            return [_as_text(value) for value in values]
+            return self._texts(values, list(map(_as_text, values)))
         return [f"{value.sql}::{common}" for value in values]
 
     def _has_huge_integer(self, value: _Value) -> bool:
@@ -323,9 +327,14 @@ class View:
         is_huge = f"{value.sql} NOT BETWEEN -{_EXACT_IN_DOUBLE} AND {_EXACT_IN_DOUBLE}"
         return value.kind == pa.int64() and self._has_value(value, is_huge)
 
-    def _add_texts(self, values: Sequence[_Value]) -> None:
-        lists = (value.as_list(f"[{_as_text(value)}]") for value in values)
-        self.doubts.add_texts(values[0].field, f"flatten([{', '.join(lists)}])")
+    def _texts(self, values: Sequence[_Value], texts: list[str]) -> list[str]:
+        """The texts of one field, in the type in which the query reads them. A blank then becomes null."""
+        lists = (value.as_list(f"[{text}]") for value, text in zip(values, texts, strict=True))
+        field = TextField(values[0].field, f"flatten([{', '.join(lists)}])", values[0].has_times)
+        self.text_fields.append(field)
+        if (kind := self._text_types.get(field)) is None:
+            return texts
+        return [f"nullif(trim({text}), '')::{kind}" for text in texts]
 
     def _as_json(self, values: Sequence[_Value]) -> list[str]:
         return [self._json(value) for value in values]
@@ -365,7 +374,7 @@ def _common_type(kinds: set[pa.DataType]) -> str | None:
         return "BIGINT"
     scale = max(kind.scale for kind in decimals)
     whole_digits = max(kind.precision - kind.scale if kind in decimals else _DIGITS_OF_LONG for kind in kinds)
-    return f"DECIMAL({min(_MOST_DIGITS, whole_digits + scale)}, {scale})"  # too long a number fails the query
+    return f"DECIMAL({min(MOST_DIGITS, whole_digits + scale)}, {scale})"  # too long a number fails the query
 
 
 def _is_whole(sql: str) -> str:

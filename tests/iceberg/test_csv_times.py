@@ -1,4 +1,4 @@
-"""A CSV column that DuckDB reads as dates or times is ordered as DuckDB orders it, or the query warns."""
+"""A CSV column that DuckDB reads as dates or times is ordered as DuckDB orders it, or the query fails."""
 
 import random
 from datetime import datetime, timedelta
@@ -7,6 +7,7 @@ from itertools import product
 import pytest
 
 from cli.commands.records.csv_types import ColumnSurvey
+from kraft.iceberg.statements import QueryError
 from tests.iceberg.queries import QueriedTopic
 
 ORDERS = ("Y m d", "y m d", "d m Y", "d m y", "m d Y", "m d y")
@@ -35,7 +36,7 @@ async def imported(cells: list[str]) -> QueriedTopic:
 
 @pytest.mark.parametrize("is_padded", [False, True])
 @pytest.mark.parametrize("shape", SHAPES)
-async def test_the_order_is_that_of_duckdb_or_the_query_warns(shape: str, is_padded: bool, tmp_path) -> None:
+async def test_the_order_is_that_of_duckdb_or_the_query_fails(shape: str, is_padded: bool, tmp_path) -> None:
     duckdb = pytest.importorskip("duckdb")
     chance = random.Random(shape)
     moments = [datetime(2023, 1, 1) + timedelta(minutes=chance.randrange(10**6)) for _ in range(12)]  # noqa: DTZ001
@@ -45,19 +46,24 @@ async def test_the_order_is_that_of_duckdb_or_the_query_warns(shape: str, is_pad
     ((expected, kind),) = duckdb.sql(
         f"select {ordered}, any_value(typeof(v)) from read_csv('{file}')"
     ).fetchall()
-    found, warnings = (await imported(cells)).answer(ordered)
-    assert kind == "VARCHAR" or found == expected or warnings
+    topic = await imported(cells)
+    try:
+        found, _ = topic.answer(ordered)
+    except QueryError:
+        assert "strptime" in topic.refusal(ordered)
+    else:
+        assert kind == "VARCHAR" or found == expected
 
 
 @pytest.mark.parametrize(
     "cells",
     ["9:05|14:00", "2024-1-5|2024/10/2", "2024-03-01 9:00", "0.20.0|1.2.3", "555-12-3456", "1 Main St"],
 )
-async def test_typed_times_and_other_texts_get_no_warning(cells: str) -> None:
+async def test_typed_times_and_other_texts_are_ordered(cells: str) -> None:
     assert (await imported(cells.split("|"))).answer("max(v)")[1] == []
 
 
-async def test_the_advice_ends_the_warning() -> None:
+async def test_the_advice_ends_the_refusal() -> None:
     topic = await imported(["9/30/24", "10/2/24"])
-    assert "strptime" in topic.answer("max(v)")[1][0]
+    assert "strptime" in topic.refusal("max(v)")
     assert topic.answer("max(strptime(v, '%m/%d/%y'))::date::varchar") == ("2024-10-02", [])

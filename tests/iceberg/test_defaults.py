@@ -133,6 +133,7 @@ async def test_a_registry_that_fails_is_reported():
     total, (warning,) = topic.answer("sum(v)")
     assert total == 8
     assert warning.startswith("t: defaults may be missing or outdated")
+    assert warning in topic.refusal("sum(v)")
     topic.register("AVRO", with_default("int", 7), "t-value")
     assert topic.answer("sum(v)") == (8, [])
 

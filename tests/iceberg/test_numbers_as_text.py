@@ -1,11 +1,13 @@
-"""A query is warned exactly if it orders numbers that are stored as text, however it reaches them."""
+"""A query that orders numbers that are stored as text reads them as numbers, or fails."""
+
+from decimal import Decimal
 
 import duckdb
 import pytest
 
 from kraft.iceberg.field_usage import FieldUsage, Use
 from kraft.iceberg.statements import syntax_tree
-from tests.iceberg.test_whole_fields import AS_TEXT, committed
+from tests.iceberg.test_whole_fields import committed
 
 ORDERING = """
     select max(v) from t
@@ -27,6 +29,9 @@ ORDERING = """
     select list(n order by v) from t
     select percentile_disc(0.5) within group (order by v) from t
     select sum(v) from t
+    select v * 2 from t
+    select n from t where v = 10
+    select n from t where v not in (-1.5, 'a')
     select max(coalesce(nullif(trim(v), ''), '0')) from t
     select max(case when n > 1 then v end) from t
     select n, first(v) as x from t group by n having x > '1'
@@ -83,38 +88,59 @@ def test_only_an_order_of_the_fields_own_values_counts() -> None:
 
 
 @pytest.mark.parametrize(
-    ("values", "is_warned"),
+    ("values", "highest"),
     [
-        (["95", "350", "", "NA", "NA", "NA"], True),
-        ([95, "350", "?"], True),
-        (["-1.5", " 2e3", None], True),
-        (["01", "95", "350"], True),
-        (["01067", "10115", ""], False),
-        (["1941", "Alien", "Brazil"], False),
-        (["nan", "Infinity"], False),
+        (["9.50", "120.00", "45.00"], Decimal("120.00")),
+        (["9", "120", "", " 45 ", None], 120),
+        ([95, "350"], 350),
+        (["-1.5", " 2e3", "1E-7"], 2000),
+        (["9", "9" * 37 + ".1"], Decimal("9" * 37 + ".1")),
+        (["01067", "10115", ""], "10115"),
+        (["1941", "Alien", "Brazil"], "Brazil"),
+        (["nan", "Infinity"], "nan"),
     ],
 )
-async def test_the_values_decide_and_a_cast_ends_the_warning(values, is_warned):
+async def test_the_values_decide_whether_texts_are_read_as_numbers(values, highest):
     topic = await committed(*({"v": value, "p": [{"w": value}]} for value in values))
-    warnings = [AS_TEXT.format(name) for name in "vw"] * is_warned
-    assert topic.answer("max(v), max(p[1].w)")[1] == warnings
-    assert topic.answer("max(try_cast(v as double))")[1] == []
+    assert topic.answer("[max(v), max(p[1].w)]") == ([highest, highest], [])
 
 
-@pytest.mark.parametrize("marker", ["", None])
-async def test_an_empty_text_among_numbers_is_reported_where_a_null_would_count(marker):
-    topic = await committed({"v": "95"}, {"v": "350"}, {"v": marker})
-    for aggregate in ("count(v)", "count(*) filter (v is null)"):
-        said = ["'' does not count as null" in line for line in topic.answer(aggregate)[1]]
-        assert said == [True] * (marker is not None)
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        (["95", "350", "", "NA", "NA", "NA"], "'NA' is no number"),
+        ([95, "350", "?"], "'?' is no number"),
+        (["01", "95", "350"], "'01' may be a code"),
+        (["9" * 30, "0." + "1" * 9], "more than 38 digits"),
+    ],
+)
+async def test_numbers_that_no_type_holds_need_a_cast(values, reason):
+    topic = await committed(*({"v": value} for value in values))
+    assert reason in topic.refusal("max(v)")
+    assert topic.answer("max(try_cast(v as double))")[0] > 95
+    assert topic.answer("max(v::varchar)") == (max(map(str, values)), [])
+
+
+async def test_all_comparisons_with_a_number_have_one_reading():
+    topic = await committed({"v": "10.00"}, {"v": "10.40"}, {"v": "9.5"})
+    for condition in ("v = 10", "v in (10, 11)", "v >= 10 and v <= 10", "v = '10.00'"):
+        assert topic.select(condition) == [True, False, False]
+    assert topic.answer("sum(v * 2)") == (Decimal("59.80"), [])
+    assert topic.select("v") == ["10.00", "10.40", "9.5"]
+    assert "reads v as DECIMAL(38, 2)" in topic.refusal("max(v) filter (v like '1%')")
+
+
+@pytest.mark.parametrize("blank", ["", None])
+async def test_an_empty_text_among_numbers_counts_as_null(blank):
+    topic = await committed({"v": "95"}, {"v": "350"}, {"v": blank})
+    assert topic.answer("[count(v), count(*) filter (v is null)]") == ([2, 1], [])
     assert topic.answer("count(nullif(v, '')), count(try_cast(v as double))") == (2, [])
 
 
 async def test_a_time_that_is_used_as_text_is_reported_only_if_it_is_also_compared():
     topic = await committed({"v": "2026-01-02T01:00:00Z"})
     assert topic.answer("count(*) filter (v like '2026%')") == (1, [])
-    (warning,) = topic.answer("max(v) filter (v like '2026%')")[1]
-    assert warning.endswith("Cast that time to VARCHAR")
+    assert "Cast that time to VARCHAR" in topic.refusal("max(v) filter (v like '2026%')")
     assert topic.answer("max(v) filter (v::varchar like '2026%')")[1] == []
 
 

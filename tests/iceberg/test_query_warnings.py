@@ -1,21 +1,31 @@
-"""A query whose answer may differ from what the records mean gets a warning, and other queries get none."""
+"""A query whose answer may differ from what the records mean fails, or warns if the user allows that."""
+
+from contextlib import nullcontext
 
 import pytest
 from msgspec.structs import replace
 
+from kraft.iceberg.statements import DoubtfulResultError, QueryError
+from kraft.iceberg.upserts.source import Doubt
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_cdc import NUMERIC, Captured, decimal, encoded, named
 from tests.iceberg.test_hard_columns import record
-from tests.iceberg.test_whole_fields import AS_TEXT, committed, write_avro
+from tests.iceberg.test_whole_fields import committed, write_avro
 
 HOUR = 3_600_000_000
-DURATIONS_AS_TEXT = AS_TEXT.replace("numbers", "durations").replace("double", "interval")
 LACKS_DEFAULT = "t: {} may be null instead of its default in the rows of older schemas"
 
 
 def warnings_of(topic, query):
+    """The query's doubts. Without the option, the first of them ends the query."""
     topic.arrow(query)
-    return topic.warnings
+    if warnings := topic.warnings:
+        with pytest.raises(DoubtfulResultError) as caught:
+            topic.arrow(query, allow_incomplete=False)
+        assert str(caught.value) in warnings
+    else:
+        topic.arrow(query, allow_incomplete=False)
+    return warnings
 
 
 async def captured(kind, *values):
@@ -30,20 +40,36 @@ async def captured(kind, *values):
 
 
 @pytest.mark.parametrize(
-    ("kind", "values", "warnings"),
+    ("kind", "values"),
     [
-        (decimal(65, 30), [encoded(9 * 10**30), encoded(10 * 10**30)], [AS_TEXT]),
-        (decimal(78, 0), [encoded(9), encoded(10)], [AS_TEXT]),
-        (named("int64", "time.MicroDuration"), [99 * HOUR, 100 * HOUR], [DURATIONS_AS_TEXT]),
-        (named("int64", "time.MicroDuration"), [9 * HOUR, 10 * HOUR], []),
+        (decimal(65, 30), [encoded(9 * 10**30), encoded(10 * 10**30)]),
+        (decimal(78, 0), [encoded(9), encoded(10)]),
+        (named("int64", "time.MicroDuration"), [99 * HOUR, 100 * HOUR]),
+        (named("int64", "time.MicroDuration"), [9 * HOUR, 10 * HOUR]),
     ],
 )
-async def test_a_type_that_iceberg_lacks_is_sorted_with_a_warning(kind, values, warnings):
+async def test_a_type_that_iceberg_lacks_is_sorted_by_its_values(kind, values):
     topic = await captured(kind, *values)
-    assert warnings_of(topic, "select max(v) from t") == [each.format("v") for each in warnings]
-    for each in warnings:
-        assert warnings_of(topic, f"select max({each.format('v').partition('as in ')[2]}) from t") == []
-    assert warnings_of(topic, "select count(v) from t") == []
+    assert topic.answer("arg_max(id, v)") == (1, [])
+
+
+async def test_an_incomplete_row_fails_the_queries_that_need_its_values():
+    topic = await committed({"n": 1}, b"no json")
+    assert "1 of 2 rows are incomplete" in topic.refusal("sum(n)")
+    for query in ("from t", "select count(*) from t", "select sum(n) from t where _error is null"):
+        topic.arrow(query, allow_incomplete=False)
+    wide = await committed({"n": 1, "wide": {f"f{number}": number for number in range(1000)}})
+    assert "incomplete" in wide.refusal("sum(wide.f1)")
+    assert wide.arrow("select n from t", allow_incomplete=False).to_pylist() == [{"n": 1}]
+
+
+async def test_a_table_that_differs_from_its_source_can_only_be_described():
+    topic = await captured("int32", 1)
+    draft = topic.draft()
+    draft.source = draft.source.with_doubt(Doubt.NO_KEY, 1)
+    topic.draft = lambda: draft
+    assert "have no key" in topic.refusal("count(*)")
+    topic.arrow("describe t", allow_incomplete=False)
 
 
 @pytest.mark.parametrize(
@@ -77,13 +103,13 @@ async def test_a_timestamp_that_is_out_of_range_is_null():
     assert topic.answer("count(_timestamp)") == (1, [])
 
 
-async def test_integers_beyond_64_bits_are_sorted_with_a_warning_and_words_without():
+async def test_integers_beyond_64_bits_are_sorted_as_numbers_and_words_as_text():
     topic = await committed({"v": [95 * 10**17], "word": "9"}, {"v": [10**19], "word": "ten"})
-    assert warnings_of(topic, "select max(v[1]), max(word) from t") == [AS_TEXT.format("v")]
+    assert topic.answer("concat(max(v[1]), max(word))") == (f"{10**19}ten", [])
 
 
 @pytest.mark.parametrize(
-    ("query", "is_warned"),
+    ("query", "needs_numbers"),
     [
         ("select max(columns('pri.*')) from t", True),
         ("summarize t", True),
@@ -94,9 +120,10 @@ async def test_integers_beyond_64_bits_are_sorted_with_a_warning_and_words_witho
         ("select _kafka_partition, count(*) from t group by 1 order by 2", False),
     ],
 )
-async def test_a_field_is_used_without_its_name(query, is_warned):
-    topic = await committed({"price": 9}, {"price": 10}, {"price": ""})
-    assert warnings_of(topic, query) == [AS_TEXT.format("price")] * is_warned
+async def test_a_field_is_used_without_its_name(query, needs_numbers):
+    topic = await committed({"price": 9}, {"price": 10}, {"price": "NA"})
+    with pytest.raises(QueryError, match="'NA' is no number") if needs_numbers else nullcontext():
+        topic.arrow(query)
 
 
 async def test_a_time_has_microseconds_and_its_text_has_all_digits():

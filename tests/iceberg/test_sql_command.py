@@ -111,7 +111,8 @@ async def test_the_python_call_of_the_manual_works_within_an_event_loop(lake, ca
 
 def test_incomplete_rows_are_reported(lake):
     lake.produce(topic := lake.topic(enabled=False), {"n": 1}, b"no json")
-    assert "1 of 2 rows are incomplete" in lake.kraft("sql", f"select n from {topic}").stderr
+    assert "1 of 2 rows are incomplete" in lake.kraft("sql", f"select n from {topic}", status=2).stderr
+    assert "incomplete" in lake.kraft("sql --allow-incomplete", f"select n from {topic}").stderr
     with pytest.warns(QueryWarning, match="not JSON"):
         query(f"from {topic}", lake.bootstrap)
     with pytest.raises(OperationError, match=r"absent.*incomplete"):

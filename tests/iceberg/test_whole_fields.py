@@ -11,11 +11,6 @@ import pytest
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_hard_columns import connect_value, record
 
-AS_TEXT = "t: {0} holds numbers as text, so it is sorted as text. Cast it, as in try_cast({0} as double)"
-TIMES_AS_TEXT = (
-    "t: v has times among other or unchecked values, so it is compared as text. Use try_cast to get the times"
-)
-
 
 async def committed(*documents, **settings):
     """A topic with a commit for each document."""
@@ -53,12 +48,14 @@ async def with_json_schema(properties, *documents):
 )
 async def test_a_field_is_one_column_in_any_order(values, expected, step):
     topic = await committed(*({"v": value} for value in values[::step]))
-    warnings = [AS_TEXT.format("v")] if "free" in values else []
-    warnings += [TIMES_AS_TEXT] if "2026-01-02" in values else []
     assert (topic.select("v")[::step], topic.warnings) == (expected, [])
-    assert topic.answer("max(v)")[1] == warnings
-    if TIMES_AS_TEXT in warnings:
+    if "free" in values:
+        assert "'free' is no number" in topic.refusal("max(v)")
+    elif "2026-01-02" in values:
+        assert "has times among other values" in topic.refusal("max(v)")
         assert topic.answer("max(try_cast(v as date))::varchar") == ("2026-01-02", [])
+    else:
+        assert topic.answer("max(v)")[1] == []
 
 
 async def test_a_first_fraction_is_a_plain_append_and_other_readers_get_advice():
@@ -80,7 +77,7 @@ async def test_an_empty_object_leaves_the_name_to_the_first_filled_one():
 async def test_fractions_round_no_integer():
     topic = await committed({"v": [2**53 + 1]}, {"v": [0.5]})
     assert (topic.select("v"), topic.warnings) == ([[str(2**53 + 1)], ["0.5"]], [])
-    assert topic.answer("max(v[1])")[1] == [AS_TEXT.format("v")]
+    assert topic.answer("max(v[1])") == (2**53 + 1, [])
     assert topic.answer("min(try_cast(v[1] as double))") == (0.5, [])
     small = await committed({"v": [2**53]}, {"v": [0.5]})
     assert (small.select("v"), small.warnings) == ([[2**53], [0.5]], [])
@@ -95,7 +92,7 @@ async def test_a_field_may_be_named_like_the_second_column_of_another(step):
 async def test_a_query_says_that_a_name_stands_for_two_fields():
     topic = await committed({"v": 1, "V": 2})
     assert topic.select("V") == [1]
-    assert "V_long" in topic.warnings[0]
+    assert "V_long" in topic.refusal("V")
     assert (topic.select("V_long"), topic.warnings) == ([2], [])
 
 
@@ -180,10 +177,10 @@ async def test_times_in_plain_json_compare_as_times_and_stay_usable_as_text():
     assert topic.column("made") == texts
 
 
-async def test_a_query_says_that_one_empty_text_makes_times_compare_as_text():
+async def test_an_empty_text_among_times_is_null_in_a_comparison():
     topic = QueriedTopic()
     await topic.write({"v": "", "code": "1234-5"}, {"v": "2026-01-02T01:00:00Z"}, {"v": None})
-    assert topic.answer("min(v)") == ("", [TIMES_AS_TEXT])
+    assert topic.answer("min(v)") == (datetime(2026, 1, 2, 1, tzinfo=UTC), [])
     assert topic.answer("min(try_cast(v as timestamptz))")[1] == []
     assert (topic.select("code")[0], topic.warnings) == ("1234-5", [])
 
@@ -195,9 +192,9 @@ async def test_a_timestamp_from_an_older_writer_is_not_cut_to_a_date():
     await topic.write({"v": texts[1]})
     topic.writer.table.metadata["properties"] = properties  # as release 0.13 leaves the table
     del topic.writer.table.snapshots[-1]["summary"]["kraft.times-checked"]
-    assert (topic.select("v"), topic.answer("max(v)")[1]) == (texts, [TIMES_AS_TEXT])
+    assert (topic.select("v"), topic.answer("hour(max(v))")) == (texts, (3, []))
     await topic.write({"v": texts[0]})
-    assert (topic.select("v")[:2], topic.answer("max(v)")[1]) == (texts, [TIMES_AS_TEXT])
+    assert (topic.select("v")[:2], topic.answer("hour(max(v))")) == (texts, (3, []))
 
 
 async def test_nan_and_half_a_surrogate_pair_cost_no_row():
@@ -261,10 +258,7 @@ async def test_an_optional_avro_field_counts_once():
     assert topic.column("last") == [{"n": 1}]
 
 
-async def test_a_query_says_that_one_text_makes_numbers_compare_as_text():
+async def test_an_empty_text_among_numbers_is_null_in_a_comparison():
     topic = QueriedTopic()
     await topic.write({"price": 9, "n": 1}, {"price": 10}, {"price": ""})
-    assert topic.arrow("select max(price) from t")[0].to_pylist() == ["9"]
-    assert topic.warnings == [AS_TEXT.format("price")]
-    topic.select("n")
-    assert not topic.warnings
+    assert topic.answer("max(price)") == (10, [])

@@ -45,6 +45,9 @@ async def sql(
     wait: Annotated[
         str, typer.Option(metavar="DURATION", help="How long to wait for open transactions")
     ] = f"{DEFAULT_WAIT:g}s",
+    allow_incomplete: Annotated[
+        bool, typer.Option("--allow-incomplete", help="Only warn if rows or values are known to be missing")
+    ] = False,
 ) -> None:
     """Query topics as tables, with all records that are committed now.
 
@@ -57,7 +60,11 @@ async def sql(
     async def run(text: str) -> None:
         with session.progress("reading", unit="offsets") as bar:
             result = await run_query(
-                session.target, text, wait=parse_duration_ms(wait) / 1000, on_progress=bar.update
+                session.target,
+                text,
+                wait=parse_duration_ms(wait) / 1000,
+                allow_incomplete=allow_incomplete,
+                on_progress=bar.update,
             )
         try:
             results.show(result.table)

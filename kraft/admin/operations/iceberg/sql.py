@@ -27,6 +27,7 @@ _LIBRARIES: Final = ("duckdb", "fsspec", "pyarrow", "pyiceberg")
 _NAMING: Final = (
     'A table is a topic of `kraft topics list`. Quote a name with a dash or dots: "shop.new-orders".'
 )
+_ALLOWING: Final = "To get the result nevertheless, add --allow-incomplete, or allow_incomplete=True."
 
 
 DEFAULT_WAIT: Final = 5.0
@@ -49,15 +50,23 @@ def require_libraries() -> None:
 
 
 async def run_query(
-    target: Target, text: str, *, wait: float = DEFAULT_WAIT, on_progress: OnProgress = lambda *_: None
+    target: Target,
+    text: str,
+    *,
+    wait: float = DEFAULT_WAIT,
+    allow_incomplete: bool = False,
+    on_progress: OnProgress = lambda *_: None,
 ) -> QueryResult:
-    """The result, with all records that are committed now. Raises OperationError."""
+    """The result, with all records that are committed now. Raises OperationError.
+
+    With `allow_incomplete`, a result that is known to lack rows or values is returned, with warnings.
+    """
     from kraft.iceberg.files import MissingFileError
 
     with suppress(MissingFileError):  # a restored table may have moved to its own folder during the query
-        return await _attempt(target, text, wait, on_progress)
+        return await _attempt(target, text, wait, on_progress, allow_incomplete=allow_incomplete)
     try:
-        return await _attempt(target, text, wait, on_progress)
+        return await _attempt(target, text, wait, on_progress, allow_incomplete=allow_incomplete)
     except MissingFileError as error:
         advice = (
             "Try again. If a file is permanently lost, restore the topic from an earlier point. "
@@ -66,16 +75,18 @@ async def run_query(
         raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
 
 
-async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgress) -> QueryResult:
+async def _attempt(
+    target: Target, text: str, wait: float, on_progress: OnProgress, *, allow_incomplete: bool
+) -> QueryResult:
     from kraft.iceberg.reading import TableError
     from kraft.iceberg.scratch import ScratchFolder, remove_abandoned_folders
     from kraft.iceberg.sql import Query
-    from kraft.iceberg.statements import ALL_TABLES, QueryError
+    from kraft.iceberg.statements import ALL_TABLES, DoubtfulResultError, QueryError
 
     topics = await fetch_topics(target)
     await asyncio.to_thread(remove_abandoned_folders)
     with closing(ScratchFolder()) as scratch, translated():
-        query = Query(text, scratch.path)
+        query = Query(text, scratch.path, allow_incomplete=allow_incomplete)
         try:
             names = query.named_tables()
             named = _topics_of(names, topics)
@@ -89,10 +100,12 @@ async def _attempt(target: Target, text: str, wait: float, on_progress: OnProgre
             if ALL_TABLES in names:
                 query.list_topics(topic.name for topic in topics if not topic.internal)
             table = await asyncio.to_thread(query.run)
+        except DoubtfulResultError as error:
+            raise invalid(str(error), _ALLOWING) from None
         except QueryError as error:
             is_about_names = "Table with name" in str(error) or 'at or near "-"' in str(error)
             advice = _NAMING if is_about_names else "; ".join(query.warnings)  # a field may be in `_rest`
-            raise invalid(str(error).rstrip("!"), advice) from None
+            raise invalid(str(error).rstrip("!"), error.advice or advice) from None
         except TableError as error:
             raise OperationError(FailureKind.UNAVAILABLE, str(error), "See `kraft cluster`.") from None
         finally:
@@ -141,7 +154,7 @@ async def _read_topics(
         warnings += await rows[topic.name].look_up_defaults(target.registry)
         progress = rows[topic.name].draft.progress
         if progress.gaps:
-            warnings.append(gap_line(topic.name, progress.gaps))
+            rows[topic.name].doubts.append(gap_line(topic.name, progress.gaps))
     return rows, warnings
 
 
