@@ -85,8 +85,8 @@ async def broker(bench: Bench, settings: Mapping[str, str]) -> AsyncIterator[Tur
 
             await asyncio.to_thread(turn)
             yield turn
-        if await asyncio.to_thread(clients.end_offset, bootstrap, TOPIC) != 1 + turns * REQUESTS_PER_TURN:
-            raise ClientFailedError("some produce requests were refused")
+        sent = 1 + turns * REQUESTS_PER_TURN
+        await asyncio.to_thread(clients.require_stored, bootstrap, TOPIC, partitions=1, sent=sent)
 
 
 def take_turns(plain: Turn, guarded: Turn, count: int) -> list[tuple[float, float]]:

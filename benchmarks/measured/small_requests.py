@@ -92,9 +92,8 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             await asyncio.to_thread(pipeline, wire, 10 * BURST, response_size)
             with bench.metered("small requests", node_pids(cluster)) as node:
                 await asyncio.to_thread(pipeline, wire, count, response_size)
-        end = await asyncio.to_thread(clients.end_offset, bootstrap, TOPIC)
-        if end != 1 + 10 * BURST + count:
-            raise ClientFailedError(f"{end} records are in the log, not {1 + 10 * BURST + count}")
+        sent = 1 + 10 * BURST + count
+        await asyncio.to_thread(clients.require_stored, bootstrap, TOPIC, partitions=1, sent=sent)
     with bench.directory() as directory, bare_server(directory, response_size) as (pid, wire):
         await asyncio.to_thread(pipeline, wire, 10 * BURST, response_size)
         with bench.metered("bare server", {} if bench.profiles else {"bare": pid}) as bare:
