@@ -3,11 +3,11 @@
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from kafkawire.codec.properties import decode_properties
 from kafkawire.codec.text_files import NotTextError, decode_text
-from kraft.admin.operations.errors import invalid, translated
+from kraft.admin.operations.errors import OperationError, invalid, translated
 from kraft.admin.operations.target import REGISTRY_AUTHORITY, REGISTRY_KEYS, REGISTRY_LOGIN, REGISTRY_URL
 from kraft.admin.operations.tokens import ENDPOINT, SYNONYMS, TOKEN_COMMAND
 from kraft.client.setting_files import read_setting_file
@@ -34,6 +34,47 @@ _HARMLESS: Final = re.compile(
     r"|sasl\.kerberos\.(service\.name|domain\.name|keytab|principal)"
 )
 _HIDDEN: Final = "***"
+_HOSTS: Final = re.compile(r"""["'\[ ]*(\w+://)?[\w.-]*[A-Za-z.][\w.-]*:[0-9]{4,5}(["'\], ].*)?""")
+_PLAIN_KEY: Final = re.compile(r"[A-Za-z.-]{1,80}")
+"""A key that an error may quote. Any other text may be a part of a secret."""
+
+
+class _VitalSetting(NamedTuple):
+    """A part of a connection that must not be lost: its keys in other programs, and the start of our keys."""
+
+    meaning: str
+    foreign_keys: re.Pattern[str]
+    own_keys: str
+    advice: str
+
+
+_VITAL_ADDRESS: Final = _VitalSetting(
+    "an address",
+    re.compile(r"(?i)boot[.-]?strap|broker[.-]?list|\b(brokers|servers|seeds)\W*$"),
+    ADDRESS,
+    f"Write {ADDRESS}=HOST:PORT.",
+)
+_VITAL_SETTINGS: Final = (
+    _VITAL_ADDRESS,
+    _VitalSetting(
+        "a protocol",
+        re.compile(r"(?i)security[.-]?protocol"),
+        "security.protocol",
+        "Write security.protocol=PROTOCOL.",
+    ),
+    _VitalSetting(
+        "a login",
+        re.compile(r"(?i)\b(sasl|jaas)|(^\W*|kafka\W)(user(name)?|password|api[.-]?(key|secret))\W*$"),
+        "sasl.",
+        "Write sasl.mechanism, sasl.username and sasl.password.",
+    ),
+    _VitalSetting(
+        "a setting of TLS",
+        re.compile(r"(?i)(^\W*|(kafka|producer|consumer|admin)\W(properties\W)?)(ssl|tls)\b"),
+        "ssl.",
+        "Use Kafka's keys, such as ssl.truststore.location.",
+    ),
+)
 
 
 def canonical(settings: Mapping[str, object]) -> dict[str, str]:
@@ -68,6 +109,43 @@ def parse_client_file(text: str, path: Path) -> dict[str, str]:
         return canonical({key.strip(): value.strip() for key, _, value in lines if key and key[0] != "#"})
     with translated():
         return canonical(parse_properties(text, path))
+
+
+def read_client_file(path: Path) -> dict[str, str]:
+    """The connection settings of a file that the user has named. Raises OperationError.
+
+    Without the file's address or login, a command would use those of the current context. So a file is
+    refused if it has these only under keys that are not understood, or if it has no connection setting.
+    """
+    text = read_properties_text(path)
+    settings = parse_client_file(text, path)
+    kept = of_connections(settings)
+    for key, value in settings.items():
+        if key == TOKEN_COMMAND:
+            raise _refusal(path, text, key, "is never run from a file", "Pass it with -X.")
+        vital = None if key in kept else _vital_setting(key, value)
+        if vital and not any(known.startswith(vital.own_keys) for known in kept):
+            reason = f"looks like {vital.meaning}, and is not understood" if value else "has no value"
+            raise _refusal(path, text, key, reason, vital.advice)
+    if not kept and "compression.type" not in settings:  # `kraft copy` reads that too
+        advice = f"Write lines like {ADDRESS}=HOST:PORT, or leave out the file."
+        raise invalid(f"{path} has no setting for a connection", advice)
+    return kept
+
+
+def _vital_setting(key: str, value: str) -> _VitalSetting | None:
+    """An empty address counts too, since it is mostly a template's variable that was not set."""
+    for vital in _VITAL_SETTINGS:
+        if vital.foreign_keys.search(key) and (value or vital is _VITAL_ADDRESS):
+            return vital
+    is_address = _HOSTS.fullmatch(value) and not value.startswith("http")
+    return _VITAL_ADDRESS if is_address else None
+
+
+def _refusal(path: Path, text: str, key: str, reason: str, advice: str) -> OperationError:
+    lines = enumerate(text.replace("_", ".").split("\n"), 1)
+    place = next((f"{path}:{number}" for number, line in lines if line.lstrip().startswith(key)), path)
+    return invalid(f"{place}: {key if _PLAIN_KEY.fullmatch(key) else 'the line'} {reason}", advice)
 
 
 def without_secrets(settings: Mapping[str, str]) -> dict[str, str]:

@@ -12,13 +12,7 @@ from typing import Final
 
 import msgspec
 
-from cli.contexts.client_settings import (
-    ADDRESS,
-    canonical,
-    of_connections,
-    parse_client_file,
-    read_properties_text,
-)
+from cli.contexts.client_settings import ADDRESS, canonical, read_client_file
 from cli.contexts.store import ClusterContext, load_contexts
 from cli.frame.stray_secrets import SPACING_ADVICE
 from kraft.admin.operations.errors import invalid
@@ -54,7 +48,7 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
     def given_settings(self) -> dict[str, str]:
         """The settings of --command-config, overridden by -X and then by --bootstrap-server."""
         file = self.command_config
-        settings = of_connections(parse_client_file(read_properties_text(file), file)) if file else {}
+        settings = read_client_file(file) if file else {}
         if self.context is not None:  # a file for TLS and SASL must not override the context's address
             settings.pop(ADDRESS, None)
         if not all("=" in setting[1:] for setting in self.client_settings or ()):  # the text may be a secret

@@ -8,6 +8,7 @@ import pytest
 from cli.contexts.store import ClusterContext, contexts_path, editing_contexts, load_contexts
 from cli.embedded import run
 from cli.frame.connection import ConnectionOptions, choose_target
+from kraft.admin.operations.errors import OperationError
 from kraft.launch.children import reserve_port
 from kraft.server.config.sources import from_environment
 from tests.admin.frame.screen import seated
@@ -186,3 +187,37 @@ def test_a_new_address_that_is_down_keeps_the_protected_id(offline_cli: CommandR
         stored.put(ClusterContext("prod", "127.0.0.1:1", protected=True, cluster_id="first"))
     offline_cli(f"context alter prod -b 127.0.0.1:{reserve_port()}")
     assert load_contexts().named("prod").cluster_id == "first"
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("# staging\nspring.kafka.bootstrap-servers=127.0.0.1:2\n", ":2: spring.kafka.bootstrap-servers"),
+        ("client.id=a\nKAFKA_BROKERS=127.0.0.1:2\n", "looks like an address"),
+        ("client.id=a\nkafka.url=127.0.0.1:2222\n", "looks like an address"),
+        ("client.id=a\nbootstrap.servers=\n", "has no value"),
+        ('{\n  "bootstrap.servers": "127.0.0.1:2"\n}', ":2: the line looks like an address"),
+        ("bootstrap.servers=127.0.0.1:2\npassword=hunter2\n", "looks like a login"),
+        ("bootstrap.servers=127.0.0.1:2\nsecurity-protocol=SSL\n", "looks like a protocol"),
+        ("", "has no setting"),
+        ("acks=all\n", "has no setting"),
+    ],
+)
+def test_a_file_that_is_not_understood_chooses_no_other_cluster(text, reason, tmp_path: Path) -> None:
+    (file := tmp_path / "staging.properties").write_text(text)
+    with pytest.raises(OperationError, match=reason) as caught:
+        ConnectionOptions(command_config=file).given_settings()
+    assert "hunter2" not in str(caught.value)
+
+
+def test_the_other_settings_of_an_application_are_ignored(tmp_path: Path) -> None:
+    own = {"bootstrap.servers": "127.0.0.1:2", "security.protocol": "SSL"}
+    others = {
+        "producer.bootstrap.servers": "127.0.0.1:2",
+        "spring.datasource.password": "x",
+        "server.ssl.enabled": "true",
+        "redis": "127.0.0.1:6379",
+    }
+    file = tmp_path / "application.properties"
+    file.write_text("".join(f"{key}={value}\n" for key, value in (own | others).items()))
+    assert ConnectionOptions(command_config=file).given_settings() == own
