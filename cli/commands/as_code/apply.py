@@ -45,7 +45,7 @@ async def apply(
     Shows the plan, and carries it out with --execute. Deletes only with --prune.
     A new replication factor moves replicas, at the rate of --throttle.
     """
-    wanted = wanted_resources(session.terminal, files, more)
+    wanted = wanted_resources(session.terminal, files, more, prune=prune)
     rate = throttle_rate(throttle)
     await session.connect(retry=True)
     plan = session.previewed(await plan_cluster(session.target, wanted, prune=prune, may_read_only=False))

@@ -22,7 +22,7 @@ async def diff(
 
     Exit status: 0 no difference, 3 differences, 2 a mistake in a file, such as an incompatible schema.
     """
-    wanted = wanted_resources(session.terminal, files, more)
+    wanted = wanted_resources(session.terminal, files, more, prune=prune)
     await session.connect()
     plan = await plan_cluster(session.target, wanted, prune=prune, may_read_only=True)
     show_plan(session, plan, list(map(str, plan.obstacles)))

@@ -1,31 +1,28 @@
 """Reads the files of `kraft diff` and `kraft apply`, and the passwords that those files name."""
 
 import os
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 
 import typer
 
-from cli.contexts.client_settings import (
-    ADDRESS,
-    of_connections,
-    parse_client_file,
-    read_properties_text,
-    read_text,
-)
+from cli.commands.as_code.folders import DescriptionFiles
+from cli.contexts.client_settings import ADDRESS, read_client_file, read_text
 from cli.terminal.streams import Terminal
 from kafkawire.codec.text_files import NotTextError, decode_text
 from kafkawire.private.mirrors import MirrorSource
 from kraft.admin.operations.as_code.entries import at
 from kraft.admin.operations.as_code.files import read_inventory
 from kraft.admin.operations.as_code.mirror_entries import SOURCE
-from kraft.admin.operations.as_code.resources import Inventory, PasswordSource, Resource
-from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.as_code.resources import SECTIONS, Inventory, PasswordSource, Resource
+from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.mirrors.source import mirror_source
 from kraft.admin.operations.target import Target
 
 MAX_FILE_BYTES: Final = 32 * 1024 * 1024
+_SECTION: Final = re.compile(rf"""(?i)\b({"|".join(SECTIONS)})["']?\s*:""")
 
 Files = Annotated[
     list[Path] | None,
@@ -37,27 +34,35 @@ FileOptions = Annotated[
 Prune = Annotated[bool, typer.Option("--prune", help="Also delete everything that is not in the files")]
 
 
-def wanted_resources(terminal: Terminal, *given: Sequence[Path] | None) -> Inventory:
-    """The resources of all files. Raises OperationError or OSError."""
-    paths = dict.fromkeys(file for paths in given for path in paths or () for file in _files(path))
-    if not paths:
+def wanted_resources(terminal: Terminal, *given: Sequence[Path] | None, prune: bool = False) -> Inventory:
+    """The resources of all files. Raises OperationError or OSError.
+
+    With `prune`, whatever is missing gets deleted. So a folder must then have no other description.
+    """
+    files = DescriptionFiles(path for paths in given for path in paths or ())
+    if not files.chosen:
         raise invalid("no file was given", "Name the file that `kraft export` has written.")
-    return read_inventory(_text(terminal, path) for path in paths)
+    wanted = read_inventory(_text(terminal, path) for path in files.chosen)
+    if prune:
+        for path in files.skipped():
+            _check_skipped(path, wanted)
+    return wanted
 
 
-def _files(path: Path) -> Iterator[Path]:
-    if not path.is_dir():
-        yield path
-        return
-    found = [
-        file
-        for file in sorted(path.rglob("*"))
-        if file.suffix.lower() in (".yaml", ".yml")
-        and not any(part.startswith(".") for part in file.relative_to(path).parts)
-    ]
-    if not found:
-        raise invalid(f"{path} has no *.yaml or *.yml", "Name a file.")
-    yield from found
+def _check_skipped(path: Path, wanted: Inventory) -> None:
+    """Raise OperationError if the file describes a resource that is not wanted."""
+    with path.open("rb") as file:
+        try:
+            text = _decoded(file, str(path))
+            resources = read_inventory([(str(path), text)]).resources if _SECTION.search(text) else {}
+        except OperationError:
+            return
+    for key, resource in resources.items():
+        if key not in wanted.resources:
+            raise invalid(
+                f"{path} describes {resource.label}, but a folder gives only its visible *.yaml and *.yml",
+                "Name the file too, rename it, or move it away, so that --prune deletes nothing by mistake.",
+            )
 
 
 def _text(terminal: Terminal, path: Path) -> tuple[str, str]:
@@ -103,7 +108,7 @@ async def source_of(mirror: Resource) -> MirrorSource:
     settings = {}
     with at(login.place if login else mirror.place):
         if login is not None:
-            settings = of_connections(parse_client_file(read_properties_text(_path(login)), _path(login)))
+            settings = read_client_file(_path(login))
         return await mirror_source(Target(settings | {ADDRESS: mirror.values[SOURCE]}))
 
 

@@ -217,3 +217,29 @@ def test_a_plan_hides_each_secret_key_of_a_broker() -> None:
     assert [key for key in secrets if ValueChange(key, None, "s3cret").redacted().after == "s3cret"] == []
     shown = ValueChange("listener.name.a.max.connections", "1", "2")
     assert shown.redacted() == shown
+
+
+def test_a_folder_includes_its_links_once(tmp_path) -> None:
+    for folder in ("live", "common"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "topics.yaml").write_text(f"topics:\n  {folder}:\n")
+    for name, target in (("shared", "../common"), ("loop", "."), ("again.yaml", "topics.yaml")):
+        (tmp_path / "live" / name).symlink_to(target)
+    wanted = wanted_resources(seated(), [tmp_path / "live"], prune=True)
+    assert {resource.name for resource in wanted.resources.values()} == {"live", "common"}
+    (tmp_path / "common").rename(tmp_path / "moved")
+    with pytest.raises(OperationError, match="shared leads to no file"):
+        wanted_resources(seated(), [tmp_path / "live"], prune=True)
+
+
+@pytest.mark.parametrize("name", ["billing.json", "billing", ".billing.yaml", ".more/billing.yaml"])
+def test_pruning_needs_a_folder_without_skipped_descriptions(name, tmp_path) -> None:
+    (tmp_path / ".more").mkdir()
+    for copy in ("orders.yaml", "orders.yaml~"):
+        (tmp_path / copy).write_text("topics:\n  orders:\n")
+    (tmp_path / "README.md").write_text("# Our topics: all of them\nSee the files.")
+    (tmp_path / "logo.png").write_bytes(b"\x89PNG\0")
+    (tmp_path / name).write_text('{"topics": {"billing": {}}}')
+    with pytest.raises(OperationError, match="describes topic billing"):
+        wanted_resources(seated(), [tmp_path], prune=True)
+    assert len(wanted_resources(seated(), [tmp_path, tmp_path / name], prune=True).resources) == 2

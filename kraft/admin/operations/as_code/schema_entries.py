@@ -9,7 +9,8 @@ from kraft.admin.operations.as_code.entries import at, whole_number
 from kraft.admin.operations.as_code.resources import Kind, ListedVersion, Resource
 from kraft.admin.operations.as_code.yaml_tree import Node
 from kraft.admin.operations.errors import translated
-from kraft.admin.operations.records.decoding.schemas import SCHEMA_TYPES, SUFFIXES
+from kraft.admin.operations.records.decoding.schemas import SCHEMA_TYPES, format_of_file
+from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.names import check_subject, is_context, listed_name
 from kraft.admin.operations.schemas.settings import CONFIG_DEFAULTS, checked_setting
 from kraft.admin.operations.schemas.subjects import summary_of
@@ -68,7 +69,7 @@ def _version(node: Node) -> ListedVersion:
     if "file" in fields:
         path = Path(node.place.file).parent / fields["file"].text("file")
         text = _file_text(path, fields["file"])
-        form = str(SUFFIXES.get(path.suffix.lower(), ""))
+        form = str(format_of_file(path, ValueFormat.AUTO) or "")
     elif isinstance(fields["schema"].value, dict | list):
         raise fields["schema"].place.mistake(
             "the schema must be a string", "Write `schema: |` above the text."
