@@ -7,7 +7,7 @@ fastavro refuse a name that is used before its definition, and print another tex
 import math
 import re
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from kraft.schemas.avro.types import (
     INTEGERS,
@@ -39,6 +39,21 @@ def own_keys(kind: str) -> frozenset[str]:
     return _TYPE_KEYS | {"default"} if kind == "enum" else _TYPE_KEYS
 
 
+class AvroNames(NamedTuple):
+    """The full names in one text. `root` is None unless the whole schema is a named type."""
+
+    root: str | None
+    defined: tuple[str, ...]
+    undefined: tuple[str, ...]
+
+
+def names_in(text: str) -> AvroNames:
+    """The names that a text defines, and those that it needs from others; raises InvalidSchemaError."""
+    parser = Parser(Budget())
+    root = parser.read(text, is_stored=True).root
+    return AvroNames(root if isinstance(root, str) else None, tuple(parser.named), tuple(parser.undefined))
+
+
 class Parser:
     """Collects the named types of several texts. Each definition has its keys in the order of printing."""
 
@@ -49,11 +64,13 @@ class Parser:
         self._used: dict[str, None] = {}
         self._with_defaults: list[tuple[str, Definition]] = []
 
-    def parse(self, text: str, *, is_stored: bool, checks_defaults: bool = False) -> AvroTypes:
-        """Parse a text, which may use the types of earlier texts; raises InvalidSchemaError.
+    @property
+    def undefined(self) -> list[str]:
+        """The names that the last text uses, and that no text defines."""
+        return [name for name in self._used if name not in self.named]
 
-        The defaults of a stored text are checked only with `checks_defaults`.
-        """
+    def read(self, text: str, *, is_stored: bool) -> AvroTypes:
+        """Take a text's types, without a check of their names and defaults; raises InvalidSchemaError."""
         self._is_stored = is_stored
         self._used = {}
         self._with_defaults = []
@@ -61,10 +78,16 @@ class Parser:
             text = _TEXT_OR_COMMENT.sub(
                 lambda found: re.sub(".", " ", found[0]) if found[1] else found[0], text
             )
-        types = AvroTypes(self._type(read_json(text, _finite, self._budget), ""), self.named)
-        for name in self._used:
-            if name not in self.named:
-                raise InvalidSchemaError(f"the type {quoted(name)} is neither defined nor referenced")
+        return AvroTypes(self._type(read_json(text, _finite, self._budget), ""), self.named)
+
+    def parse(self, text: str, *, is_stored: bool, checks_defaults: bool = False) -> AvroTypes:
+        """Parse a text, which may use the types of earlier texts; raises InvalidSchemaError.
+
+        The defaults of a stored text are checked only with `checks_defaults`.
+        """
+        types = self.read(text, is_stored=is_stored)
+        if undefined := self.undefined:
+            raise InvalidSchemaError(f"the type {quoted(undefined[0])} is neither defined nor referenced")
         if checks_defaults or not is_stored:
             for record, field in self._with_defaults:
                 if not self._fits(types, field["type"], field["default"], 0):

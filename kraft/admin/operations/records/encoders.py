@@ -106,9 +106,15 @@ class ValueEncoder:
 
     @classmethod
     async def _of_file(cls, target: Target, path: Path, decoding: Decoding, choice: SchemaChoice) -> Self:
-        from kraft.admin.operations.records.decoding.schemas import local_schema
-        from kraft.admin.operations.schemas.changes import apply_registration, plan_registration
+        from kraft.admin.operations.records.decoding.schemas import local_schema, stored_schema
+        from kraft.admin.operations.schemas.changes import (
+            apply_registration,
+            plan_registration,
+            version_with_references,
+        )
 
+        if stored := await version_with_references(target, choice.subject, path, decoding.format):
+            return cls._of_codec(await stored_schema(target.registry, stored), decoding, prefix_of(stored.id))
         codec = await local_schema(path, decoding.format, decoding.message)
         preamble = codec.preamble()
         if not target.has_registry_url and not choice.is_named:

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.admin.operations.records.decoding.schema_files import SchemaFiles
 from kraft.admin.operations.records.decoding.schemas import (
     FORMATS,
     SCHEMA_TYPES,
@@ -84,17 +85,56 @@ async def schema_in_file(
     references: Sequence[SchemaReference],
     import_roots: Sequence[Path] = (),
 ) -> SchemaText:
-    """Read a schema for a registration. Without `references`, a Protobuf file brings its imports along."""
+    """Read a schema for a registration. Without `references`, the file brings its imports along."""
     schema_type = SCHEMA_TYPES.get(format_of_file(path, form) or "")
     if import_roots and (references or schema_type != "PROTOBUF"):
         raise invalid("-I is for a .proto file without --reference", "Leave out -I, or the references.")
     with translated():
-        if schema_type is None or (not references and (schema_type == "PROTOBUF" or target.has_registry_url)):
+        if schema_type is None or (schema_type == "PROTOBUF" and not references):
             return (await local_schema(path, form, None, import_roots)).schema()
-        try:  # the registry validates the text, so no extra is needed here
-            return SchemaText(schema_type, read_schema_file(path), references=tuple(references))
+        try:  # the cluster's own registry validates the text, so no extra is needed for it
+            if references:
+                return SchemaText(schema_type, read_schema_file(path), references=tuple(references))
+            files = SchemaFiles(path, schema_type)
         except ValueError as error:
             raise invalid(f"cannot use {path}: {error}", "Check the schema and its format.") from None
+        if files.missing:
+            raise invalid(
+                f"{path} uses {files.missing[0]}, which no other file beside it has",
+                "Add that file, or name its subject with --reference NAME=SUBJECT.",
+            )
+        return (await local_schema(path, form, None)).schema() if target.has_registry_url else files.schema
+
+
+async def version_with_references(
+    target: Target, subject: str, path: Path, form: ValueFormat
+) -> StoredSchema | None:
+    """The version that has the text of an Avro or JSON Schema file, with the subject's latest references.
+
+    None if a file beside the schema differs from its reference. Raises ValueError, OSError or RegistryError.
+    """
+    schema_type = SCHEMA_TYPES.get(format_of_file(path, form) or "")
+    if schema_type not in ("AVRO", "JSON"):
+        return None
+    files = SchemaFiles(path, schema_type)
+    if not (files.texts or files.missing) or not await target.has_registry():
+        return None
+    registry = target.registry
+    latest = await registry.version(subject)
+    if latest is None or latest.schema_type != schema_type or not latest.references:
+        return None
+    references = {reference.name: reference for reference in latest.references}
+    if not references.keys() >= dict(files.schema.imports).keys():
+        return None
+    for name, imported in files.schema.imports:
+        own_subject = in_context_of(subject, references[name].subject)
+        referenced = await require_version(target, own_subject, references[name].version)
+        found = await registry.find(
+            own_subject, StoredSchema(imported.text, schema_type, referenced.references)
+        )
+        if found is None or found.version != referenced.version:
+            return None
+    return await registry.find(subject, StoredSchema(files.schema.text, schema_type, latest.references))
 
 
 async def plan_registration(target: Target, subject: str, schema: SchemaText) -> Registration:

@@ -10,6 +10,7 @@ import msgspec
 
 from kraft.admin.operations.errors import invalid, unusable
 from kraft.admin.operations.records.columns import ColumnTypes, avro_columns, json_schema_columns
+from kraft.admin.operations.records.decoding.schema_files import MAX_IMPORTS, SchemaFiles
 from kraft.admin.operations.records.decoding.values import MALFORMED, json_text
 from kraft.admin.operations.records.query import ValueFormat
 from kraft.admin.operations.schemas.texts import read_schema_file
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from kraft.admin.operations.records.decoding.protobuf import ProtobufMessages
     from kraft.schemas.avro.codec import ParsedAvro
 
-MAX_IMPORTS: Final = 200
 FORMATS: Final = {"AVRO": ValueFormat.AVRO, "PROTOBUF": ValueFormat.PROTOBUF, "JSON": ValueFormat.JSON_SCHEMA}
 """The format of each type of schema in a registry."""
 SCHEMA_TYPES: Final = {str(form): schema_type for schema_type, form in FORMATS.items()}
@@ -105,9 +105,14 @@ async def local_schema(
             case ValueFormat.AVRO:
                 with _needs_extra("avro"):
                     from kraft.schemas.avro.codec import ParsedAvro
-                return _avro_codec(ParsedAvro(text := read_schema_file(path), ()), text)
+                files = SchemaFiles(path, "AVRO")
+                text = files.schema.text
+                codec = _avro_codec(ParsedAvro(text, files.texts.values()), text)
+                return codec._replace(schema=lambda: files.schema)
             case ValueFormat.JSON_SCHEMA:
-                return _checking_codec(read_schema_file(path), {}, is_stored=False)
+                files = SchemaFiles(path, "JSON")
+                codec = _checking_codec(files.schema.text, files.texts, is_stored=False)
+                return codec._replace(schema=lambda: files.schema)
             case ValueFormat.PROTOBUF:
                 with _needs_extra("protoc"):
                     from kraft.admin.operations.records.decoding.protobuf import local_messages
