@@ -1,5 +1,7 @@
 """Prints the results of `kraft sql`."""
 
+from collections import Counter
+from collections.abc import Iterator
 from enum import StrEnum
 from itertools import chain
 from typing import TYPE_CHECKING
@@ -7,7 +9,8 @@ from typing import TYPE_CHECKING
 from cli.frame.invocation import Invocation
 from cli.terminal.tables import Cell, Remark, Styled, Table
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.records.csv_rows import csv_line
+from kraft.admin.operations.records.csv_rows import HOW_CHANGED, csv_line
+from kraft.admin.operations.safe_text import counted
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -48,7 +51,7 @@ class ResultOutput:
             case ResultFormat.PARQUET:
                 write_parquet(result, out.buffer)
             case ResultFormat.CSV:
-                lines = map(csv_line, chain([result.column_names], as_texts(result)))
+                lines = self._csv_lines(result)
                 if self._takes_bytes:  # in UTF-8 and with the same line ends on every system
                     out.buffer.writelines(map(str.encode, lines))
                 else:
@@ -58,6 +61,22 @@ class ResultOutput:
             case _:
                 self._session.show(None, lambda: [_table(result)], (row[0] for row in as_texts(result)))
         out.flush()
+
+    def _csv_lines(self, result: pa.Table) -> Iterator[str]:
+        from kraft.iceberg.results import as_texts
+
+        columns = result.column_names
+        changed: Counter[str] = Counter()
+        for row in chain([columns], as_texts(result)):
+            line = csv_line(columns, row)
+            if line.changed:
+                changed.update(line.changed)
+            yield line.text
+        for column, count in changed.items():
+            self._session.warn(
+                f"the column {column} has {counted(count, 'cell')} changed {HOW_CHANGED}; "
+                "COPY (query) TO 'file.csv' keeps the texts"
+            )
 
 
 def _table(result: pa.Table) -> Table:

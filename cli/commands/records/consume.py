@@ -164,9 +164,15 @@ class _Style(NamedTuple):
             return self.output
         if self.file is None:
             return RecordOutput.TABLE if terminal.is_screen else None
-        if self.file.suffix.lower() == ".csv":
+        suffix = self.file.suffix.lower()
+        if suffix == ".csv":
             return RecordOutput.CSV
-        return None if query.value_decoding.format is ValueFormat.RAW else RecordOutput.JSON
+        if query.value_decoding.format is ValueFormat.RAW:
+            return None
+        if suffix in _OTHER_FORMATS:
+            advice = "Name the file *.jsonl or *.csv, or pass --output. `kraft sql` writes Parquet."
+            raise invalid(f"{self.file.name} would get JSON lines, which its name does not mean", advice)
+        return RecordOutput.JSON
 
 
 def _peeks(group: str | None, *, peek: bool, dry_run: bool, execute: bool) -> bool:
@@ -196,7 +202,9 @@ async def _consume(
     form = OutputFormat(output) if output and output is not RecordOutput.CSV else None
     layout = RecordLayout(form, terminal.is_styled and is_screen, style.pretty, len(topics) > 1)
     printer = (
-        CsvPrinter(with_topic=layout.with_topic) if output is RecordOutput.CSV else RecordPrinter(layout)
+        CsvPrinter(session.warn, with_topic=layout.with_topic)
+        if output is RecordOutput.CSV
+        else RecordPrinter(layout)
     )
     if output is None:
         formats = {"key": query.key_decoding.format, "value": query.value_decoding.format}
@@ -209,8 +217,6 @@ async def _consume(
     if file is None:
         await _print(session, scan, printer, is_filtered=query.filter != RecordFilter())
     else:
-        if output is RecordOutput.JSON and file.suffix.lower() in _OTHER_FORMATS:
-            session.warn(f"{file.name} gets JSON lines, whatever its name")
         await _export(session, scan, printer, file)
     return UNAVAILABLE if scan.has_gaps else 0
 

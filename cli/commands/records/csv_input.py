@@ -1,7 +1,7 @@
 """Makes a record of each row of a CSV file. The value is a JSON object with the header's names."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -9,12 +9,11 @@ import msgspec
 
 from cli.commands.records.csv_cells import QUOTING_ADVICE, Cell, CellSplitter
 from cli.commands.records.csv_types import ColumnSurvey
-from kraft.admin.operations.errors import invalid, suggestion
+from kraft.admin.operations.errors import OperationError, invalid, suggestion
 from kraft.admin.operations.records.columns import ABSENT, CellType, ColumnTypes, cell_value
-from kraft.admin.operations.records.csv_rows import COLUMNS
+from kraft.admin.operations.records.csv_rows import CHANGED, COLUMNS
 from kraft.admin.operations.records.producing import RecordDraft
 from kraft.admin.operations.safe_text import counted, shortened
-from kraft.client.producing.outbox import ignore
 
 CSV_SUFFIXES: Final = (".csv", ".tsv")
 _AS_LINES: Final = "or pass --input lines to store each line as it is."
@@ -39,7 +38,6 @@ class CsvOptions(NamedTuple):
     has_integer_keys: bool = False
     types: ColumnTypes = MappingProxyType({})
     is_guessed: bool = False
-    on_doubt: Callable[[str], None] = ignore
     survey: ColumnSurvey | None = None
     infers_types: bool = False
 
@@ -55,6 +53,8 @@ class CsvDrafts:
         self._splitter: CellSplitter | None = None
         self._names: list[str] = []
         """The header. A column without a name must stay empty, unless it is the first."""
+        self._with_unclear_points: dict[str, str] = {}
+        """The columns with a number like 1.234, which is a thousand where semicolons separate cells."""
 
     def of_line(self, data: bytes) -> RecordDraft | None:
         """The record of the row that this line completes. The header and empty rows give none."""
@@ -82,6 +82,9 @@ class CsvDrafts:
         """Check the end of the input."""
         if self._splitter is not None and self._splitter.is_within_row:
             raise invalid("a quote is not closed before the input ends", QUOTING_ADVICE)
+        for column, cell in self._with_unclear_points.items():
+            if self._options.survey is not None and column in self._options.survey.numeric_columns:
+                raise _unclear_point(column, cell)
 
     def _splitter_for(self, line: str) -> CellSplitter | None:
         """Choose the delimiter by the header's line. None for a line before the header."""
@@ -169,9 +172,19 @@ class CsvDrafts:
         else:
             value = cell_value(column, cell, options.types.get(column, CellType.TEXT))
         is_number = isinstance(value, msgspec.Raw)
-        if is_number and self._delimiter == ";" and _THOUSANDS_OR_FRACTION.fullmatch(cell or ""):
-            options.on_doubt(f"column {column!r} has numbers like 1.234; the point is read as decimal")
+        has_found_semicolons = self._delimiter == ";" and options.delimiter is None
+        if is_number and has_found_semicolons and cell and _THOUSANDS_OR_FRACTION.fullmatch(cell):
+            if not options.infers_types:
+                raise _unclear_point(column, cell)
+            self._with_unclear_points.setdefault(column, cell)  # a later cell may make the column text
         return value
+
+
+def _unclear_point(column: str, cell: str) -> OperationError:
+    return invalid(
+        f"column {_quoted(column)} has {cell}, whose point may separate thousands",
+        "Save the numbers without such points, or pass --delimiter ';' to read each point as decimal.",
+    )
 
 
 def _decoded(data: bytes) -> str:
@@ -195,7 +208,7 @@ def _delimiter_of(header: str) -> str | None:
 
 def _check_is_header(names: list[str]) -> None:
     """Refuse a first row that is data, or that begins an export of `kraft consume`."""
-    if tuple(names) in (COLUMNS, ("topic", *COLUMNS)):
+    if tuple(names) in (COLUMNS, ("topic", *COLUMNS), (*COLUMNS, CHANGED)):
         advice = "Export with `kraft consume --output json`, or pass --input csv to store the rows as values."
         raise invalid("the input is a CSV export, which does not keep records exactly", advice)
     for name in filter(_NUMBER_OR_DATE.fullmatch, names):

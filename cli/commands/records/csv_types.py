@@ -1,6 +1,7 @@
 """Infers the type of each CSV column from all of its cells, as DuckDB's `read_csv` does from a sample."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
@@ -86,6 +87,7 @@ _FORMATTED_NUMBER: Final = _Type(
 _TYPES: Final = (_NUMBER, _BOOLEAN, _YEAR_FIRST, _TIME, _DAY_FIRST, _MONTH_FIRST, _FORMATTED_NUMBER)
 """If several types fit a column, the first one is chosen."""
 _EITHER_ORDER: Final = [_DAY_FIRST, _MONTH_FIRST]
+_SAMPLED_CELLS: Final = 200
 
 
 class ColumnSurvey:
@@ -94,11 +96,36 @@ class ColumnSurvey:
     def __init__(self) -> None:
         self._fitting: dict[str, list[_Type]] = {}
         """The types that fit all cells so far. A column with only empty cells is missing."""
+        self._samples: dict[str, list[str]] = defaultdict(list)
+        """The first cells of each column."""
+        self._first_misfits: dict[tuple[str, _Type], str] = {}
 
     def see(self, column: str, cell: Cell) -> None:
         """Take note of a cell."""
-        if cell and (candidates := self._fitting.get(column, _TYPES)):
-            self._fitting[column] = [candidate for candidate in candidates if candidate.fits(cell)]
+        if not cell:
+            return
+        if len(sample := self._samples[column]) < _SAMPLED_CELLS:
+            sample.append(cell)
+        fitting = []
+        for candidate in self._fitting.get(column, _TYPES):
+            if candidate.fits(cell):
+                fitting.append(candidate)
+            else:
+                self._first_misfits[column, candidate] = cell
+        self._fitting[column] = fitting
+
+    @property
+    def exceptions(self) -> dict[str, str]:
+        """The columns that stay text although most of their first cells fit a type, each with a misfit."""
+        found = {}
+        for column, sample in self._samples.items():
+            if self._fitting[column]:
+                continue
+            counts = {kind: len(list(filter(kind.fits, sample))) for kind in _TYPES}
+            usual = max(counts, key=counts.__getitem__)
+            if 2 * counts[usual] > len(sample):
+                found[column] = self._first_misfits[column, usual]
+        return found
 
     @property
     def numeric_columns(self) -> list[str]:

@@ -10,7 +10,7 @@ import msgspec
 
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.records.csv_rows import csv_header
-from kraft.admin.operations.records.decoding.values import MALFORMED, json_text, to_json
+from kraft.admin.operations.records.decoding.values import MALFORMED, json_text, text_of, to_json
 from kraft.admin.operations.records.json_lines import (
     describes_record,
     has_record_fields,
@@ -23,6 +23,10 @@ from kraft.client.producing.outbox import ignore, wall_clock_ms
 
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*("|$)|\[\s*(\{|$))')
 _LIKE_CSV_HEADER: Final = re.compile(rb'("?)[A-Za-z_][\w .-]*\1([,;\t])("?)[A-Za-z_][\w .-]*\3(\2.*)?')
+_BEGINS_DOCUMENT: Final = re.compile(
+    rb"\s*(%PDF-.*|<\?xml[^<>]*>|<!(?i:DOCTYPE)[^<>]*>|<(?!null>)[A-Za-z][^<>]*(?<!/)>)\s*"
+)
+"""The first line of a PDF, or of XML that has several lines."""
 _CSV_HEADERS: Final = tuple(
     csv_header(with_topic=with_topic).strip().encode() for with_topic in (False, True)
 )
@@ -88,6 +92,8 @@ class DraftMaker(msgspec.Struct):
                     "each line is stored as a value, although the first looks like a dumped record. "
                     "To import records, reshape the lines, and pass --input records."
                 )
+        if self._is_guessed and self.format is InputFormat.LINES:
+            _check_text(line)
         if self._is_guessed and self.format is not InputFormat.RECORDS:
             _check_plain(line)
         return self.of_value(line)
@@ -135,6 +141,13 @@ def array_elements(document: bytes) -> list[bytes]:
         raise invalid(reason, "Correct the JSON array, or pass another --input.") from None
 
 
+def _check_text(lines: bytes) -> None:
+    """Raise OperationError for binary data, in which a line feed is a byte like any other."""
+    if text_of(lines) is None:
+        advice = "Unpack or convert the file, or pass --input whole or lines."
+        raise invalid("the input is not UTF-8 text", advice)
+
+
 def _check_plain(line: bytes) -> None:
     """Raise OperationError for a line of `kraft consume` or another tool that is not meant as a value."""
     if b'"offset"' in line and is_exported(line):
@@ -152,13 +165,14 @@ def _recognised(line: bytes, key_separator: bytes | None) -> InputFormat:
                 advice = "Use --key-field, or pass --input lines to split the line."
                 raise invalid("--key-separator would cut a JSON object in two", advice)
         return InputFormat.LINES
-    if b"\0" in line:
-        raise invalid(
-            "the input is not UTF-8 text", "Unpack or convert the file, or pass --input whole or lines."
-        )
+    if not _LIKE_JSON.match(line):
+        _check_text(line)
+    if _BEGINS_DOCUMENT.fullmatch(line):
+        advice = "Pass --input whole for one record, or --input lines for one record per line."
+        raise invalid("the line looks like the start of a document", advice)
     if line.startswith((b"```", b"//", b"# ")):
         raise invalid("the line looks like a comment", "Delete the line, or pass --input lines to store it.")
-    if line in _CSV_HEADERS:
+    if line.startswith(_CSV_HEADERS):
         advice = "Export with `kraft consume --output json`, or pass --input lines to store the rows."
         raise invalid("the input is a CSV export, which does not keep records exactly", advice)
     if is_exported(line):

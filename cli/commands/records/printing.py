@@ -6,7 +6,7 @@ from typing import Final
 
 from cli.commands.records.rendering import RecordLayout
 from cli.commands.records.template import RecordTemplate
-from kraft.admin.operations.records.csv_rows import csv_header, csv_row
+from kraft.admin.operations.records.csv_rows import HOW_CHANGED, csv_header, csv_row
 from kraft.admin.operations.records.decoding.values import DecodedValue
 from kraft.admin.operations.records.scanning.several import ReadRecord
 from kraft.admin.operations.target import REGISTRY_URL
@@ -57,14 +57,25 @@ class RecordPrinter:
 
 
 class CsvPrinter(RecordPrinter):
-    """Prints the columns of the console's export."""
+    """Prints the columns of the console's export. `warn` gets the first changed cell of each column."""
 
-    def __init__(self, *, with_topic: bool) -> None:
+    def __init__(self, warn: Callable[[str], None], *, with_topic: bool) -> None:
+        self._warn = warn
+        self._reported: set[str] = set()
         self.head = csv_header(with_topic=with_topic)
         self._with_topic = with_topic
 
     def _record(self, record: ReadRecord) -> str:
-        return csv_row(record.found, with_topic=self._with_topic)
+        found = record.found
+        row = csv_row(found, with_topic=self._with_topic)
+        for column in row.changed:
+            if column not in self._reported:
+                self._reported.add(column)
+                self._warn(
+                    f"cells of the column {column} are changed {HOW_CHANGED}, first at "
+                    f"{found.topic}-{found.partition}@{found.offset}; --output json keeps whole records"
+                )
+        return row.text
 
 
 class DataPrinter(RecordPrinter):

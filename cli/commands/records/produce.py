@@ -1,6 +1,7 @@
 """`kraft produce`."""
 
 import os
+from itertools import islice
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
@@ -39,6 +40,8 @@ from kraft.client.producing.outbox import wall_clock_ms
 from kraft.client.producing.partitioners import Partitioner
 
 noun = Noun()
+
+_NAMED_EXCEPTIONS: Final = 20
 
 _ENCODING: Final = "Encoding"
 
@@ -232,7 +235,8 @@ async def produce(
     if any(draft.value is None for draft in drafts):
         sink.allow_tombstones(f"keys of {topic}" if key is None else f"key {key!r} of {topic}")
     if form is InputFormat.AUTO and (name := next(filter(_names_input, values or ()), None)):
-        sink.warn(f"the text {name!r} is the value. To read that input, pass --file {name}.")
+        advice = "Pass it with --file to read it, or pass --input lines to store this text."
+        raise invalid(f"the value {name!r} names a file", advice)
     await _write(session, sink, drafts, maker, file)
 
 
@@ -356,14 +360,13 @@ def _csv_options(
         has_integer_keys=sink.keys.format is ValueFormat.INT,
         types=types,
         is_guessed=form is InputFormat.AUTO,
-        on_doubt=sink.warn,
         survey=None if types or infers_types is False else ColumnSurvey(),
         infers_types=bool(infers_types),
     )
 
 
 def _note_text_columns(session: Invocation, csv: CsvOptions) -> None:
-    """Name the columns of numbers or dates that SQL will sort as text."""
+    """Name the columns of numbers or dates that are stored as text."""
 
     def note(kind: str, columns: list[str], remedy: str) -> None:
         if columns:
@@ -374,6 +377,11 @@ def _note_text_columns(session: Invocation, csv: CsvOptions) -> None:
     if csv.infers_types:
         note("Formatted numbers", survey.formatted_columns, "To store numbers, save them like 1234.5.")
         note("Ambiguous dates", survey.ambiguous_date_columns, "To store dates, save them like 2025-01-31.")
+        for column, cell in islice(survey.exceptions.items(), _NAMED_EXCEPTIONS):
+            session.warn(
+                f"column {column!r} is stored as text because of {shortened(cell, 60)!r}. "
+                "If that cell stands for no value, leave it empty."
+            )
     else:
         note("Numbers", survey.numeric_columns, "--infer-types stores them as numbers.")
 

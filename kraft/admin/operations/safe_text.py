@@ -5,10 +5,18 @@ from typing import Final
 
 from kraft.process.printable import printable, printable_json
 
-__all__ = ["counted", "key_only", "printable", "printable_json", "shortened", "spreadsheet_cell"]
+__all__ = [
+    "FORMULA_START",
+    "counted",
+    "key_only",
+    "printable",
+    "printable_json",
+    "shortened",
+    "spreadsheet_cell",
+]
 
-_FORMULA: Final = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
-_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
+FORMULA_START: Final = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
+_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 
 
 def shortened(text: str, limit: int) -> str:
@@ -18,7 +26,7 @@ def shortened(text: str, limit: int) -> str:
 
 def spreadsheet_cell(text: str) -> str:
     """Put an apostrophe before text that a spreadsheet would run as a formula."""
-    return f"'{text}" if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text
+    return f"'{text}" if FORMULA_START.match(text) and not _NUMBER.fullmatch(text) else text
 
 
 def counted(count: int, noun: str) -> str:

@@ -199,10 +199,23 @@ async def test_avros_logical_types_keep_their_meaning(tmp_path):
     ]
 
 
-def test_a_point_that_may_group_thousands_is_a_doubt():
-    doubts = []
-    assert rows_of("a;b\n1.234;\n", types={"a": CellType.NUMBER}, on_doubt=doubts.append)[0]["a"] == 1.234
-    assert doubts == ["column 'a' has numbers like 1.234; the point is read as decimal"]
+def test_a_point_that_may_group_thousands_is_refused():
+    typed = {"types": {"a": CellType.NUMBER}}
+    for options in (typed, {"survey": ColumnSurvey(), "infers_types": True}):
+        with pytest.raises(OperationError, match="may separate thousands"):
+            rows_of("a;b\n1.234;\n", **options)
+    assert rows_of("a;b\n1.234;\n", delimiter=";", **typed)[0]["a"] == 1.234
+    assert rows_of("a;b\n1.234;\n12,5;\n", survey=ColumnSurvey(), infers_types=True)
+
+
+@pytest.mark.parametrize("place", [0, 250])
+@pytest.mark.parametrize(("usual", "other"), [("1.5", "NA"), ("2025-01-31", "soon"), ("yes", "?")])
+def test_a_cell_that_keeps_a_column_text_is_named(usual, other, place):
+    survey = ColumnSurvey()
+    for number in range(300):
+        survey.see("mostly", other if number == place else usual)
+        survey.see("rarely", usual if number == place else other)
+    assert survey.exceptions == {"mostly": other}
 
 
 @pytest.mark.parametrize(

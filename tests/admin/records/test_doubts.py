@@ -133,5 +133,8 @@ async def test_no_flag_is_ignored(cli, target, name):
 
 async def test_a_file_name_that_misleads_is_named(cli, target, name, tmp_path):
     await fill(target, name)
-    assert "gets JSON lines" in (await cli.run(f"consume {name} --file", tmp_path / "a.xlsx")).stderr
-    assert "pass --file" in (await cli.run(f"produce {name}", tmp_path / "a.xlsx")).stderr
+    file = tmp_path / "a.xlsx"
+    assert "would get JSON lines" in (await cli.run(f"consume {name} --file", file, status=2)).stderr
+    await cli.run(f"consume {name} -o json --file", file)
+    assert "with --file" in (await cli.run(f"produce {name}", file, status=2)).stderr
+    await cli.run(f"produce {name} --input lines", file)

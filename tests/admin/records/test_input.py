@@ -45,6 +45,11 @@ def test_a_line_keeps_its_bytes_is_complete_at_once_and_has_a_limit():
         ("auto", b"partition,offset,timestamp,key,value,headers", "a CSV export"),
         ("auto", b'{"key":"a","value":"b"}', "--input records"),
         ("auto", "ab".encode("utf-16-le"), "not UTF-8"),
+        ("auto", b"\x89PNG", "not UTF-8"),
+        ("auto", b"\x03o-1\x12\x03tea", "not UTF-8"),
+        ("auto", b"%PDF-1.7", "start of a document"),
+        ("auto", b'<?xml version="1.0"?>', "start of a document"),
+        ("auto", b'<order id="7">', "start of a document"),
         ("auto", b"```jsonl", "a comment"),
         ("auto", b"// exported today", "a comment"),
         ("auto", b"<binary> 0x00ff", "a placeholder printed by `kraft consume`"),
@@ -194,3 +199,12 @@ def test_an_integer_that_jq_has_rounded_keeps_its_bytes(data, decoded):
 
 def test_bytes_that_rpk_has_replaced_are_named():
     assert "U+FFFD" in with_doubts(RPK % rb'"value":"\ufffd\u0000"')[1]
+
+
+def test_a_guessed_format_must_fit_each_line():
+    guessing = DraftMaker(InputFormat.AUTO, RecordDraft(None))
+    for line in (b"<order>7</order>", b"<order>", "\x1b[1mä\t".encode()):
+        assert guessing.of_line(line).value == line
+    with pytest.raises(OperationError, match="--input whole"):
+        guessing.of_line(b"\x18\x02")
+    assert DraftMaker(InputFormat.LINES, RecordDraft(None)).of_line(b"\x18\x02").value == b"\x18\x02"

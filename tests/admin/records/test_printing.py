@@ -78,7 +78,9 @@ async def test_csv_tells_null_from_empty(cli, target, name, tmp_path):
         '0,1,1970-01-01T00:00:00.000Z,,"\'=a,""b""","h, i="',
     ]
     assert (tmp_path / "out.CSV").read_bytes().decode() == "\ufeff" + "\r\n".join([*rows, ""])
-    assert (await cli.run(f"consume {name} --exit -o csv")).stdout.splitlines() == rows
+    output = await cli.run(f"consume {name} --exit -o csv")
+    assert output.stdout.splitlines() == rows
+    assert "cells of the column value are changed" in output.stderr
 
 
 async def test_a_stack_trace_in_a_header_keeps_its_lines(cli, target, name):

@@ -11,7 +11,7 @@ from kraft.admin.console.api.coding import encode_json
 from kraft.admin.console.api.dispatch import api_error
 from kraft.admin.console.guard import ApiProblem, RequestSlots
 from kraft.admin.operations.errors import FAILURES
-from kraft.admin.operations.records.csv_rows import BYTE_ORDER_MARK, csv_header, csv_row
+from kraft.admin.operations.records.csv_rows import BYTE_ORDER_MARK, download_header, download_row
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.replay.letter_sending import ReplayedFlags
 from kraft.admin.operations.records.scanning.ranges import require_online
@@ -88,10 +88,10 @@ def _lines(step: SearchStep, records: tuple[FoundRecord, ...]) -> bytes:
 
 async def csv_lines(target: Target, query: RecordQuery) -> AsyncGenerator[bytes]:
     """Yield CSV in which no cell is a formula."""
-    head = BYTE_ORDER_MARK + csv_header()
+    head = BYTE_ORDER_MARK + download_header()
     async with aclosing(search_records(target, query)) as steps:
         async for step in steps:
             require_online(query.topic, step.offline)
-            if text := head + "".join(map(csv_row, step.records)):
+            if text := head + "".join(map(download_row, step.records)):
                 yield text.encode()
             head = ""

@@ -60,13 +60,22 @@ class DecodedValue(msgspec.Struct, frozen=True):
 NULL: Final = DecodedValue("null", "", 0)
 
 
+def text_of(data: bytes) -> str | None:
+    """The text in UTF-8, or None for binary data."""
+    if len(data.translate(None, _BINARY)) != len(data):
+        return None
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return None
+
+
 def plain_value(data: bytes | None, problem: str | None = None) -> DecodedValue:
     """Decode bytes as text, or else as binary."""
     if data is None:
         return NULL
-    if len(data.translate(None, _BINARY)) == len(data):
-        with suppress(UnicodeDecodeError):
-            return DecodedValue("text", data.decode(), len(data), problem=problem)
+    if (text := text_of(data)) is not None:
+        return DecodedValue("text", text, len(data), problem=problem)
     return DecodedValue("binary", data.hex(), len(data), problem=problem)
 
 
