@@ -168,8 +168,8 @@ class Query:
         of_fields = view.doubts.reasons(partial(usage.of, topic.name))
         for reason in dict.fromkeys([*differences, *of_fields]):
             self._doubt(f"{topic.rows.topic}: {reason}")
-        hints = (hint for hint in draft.source.warnings(draft.columns.schema) if hint not in differences)
-        self.warnings += (f"{topic.rows.topic}: {hint}" for hint in hints)
+        hints = dict.fromkeys([*draft.source.warnings(draft.columns.schema), *view.hints])
+        self.warnings += (f"{topic.rows.topic}: {hint}" for hint in hints if hint not in differences)
         if draft.progress.bad_records or draft.fitting.bad_records:
             self._check_incomplete_rows(topic, view, usage.names_read(topic.name))
 

@@ -90,6 +90,7 @@ class View:
         text_types: Mapping[TextField, str],
     ) -> None:
         self.doubts = FieldDoubts()
+        self.hints: list[str] = []
         self.text_fields: list[TextField] = []
         self.rest_column: str | None = None
         """The expression for `_rest`, if the topic has that column."""
@@ -134,7 +135,10 @@ class View:
                 self.doubts.aliases[field].add(name)
                 if field in self._names and name.casefold() not in self._lowered_names:
                     reason = f"the field {field} is the column {name}, since SQL has another of its name"
-                    self.doubts.add(Use.READ, reason, field)
+                    if field in reserved:  # the query gets the record's own column, as documented
+                        self.hints.append(reason)
+                    else:
+                        self.doubts.add(Use.READ, reason, field)
             taken.add(name.casefold())
             shown[name] = self._noting_missing_default(self._field(struct, family), struct, family)
             for column in family:
