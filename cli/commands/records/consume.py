@@ -218,6 +218,9 @@ async def _consume(
         await _print(session, scan, printer, is_filtered=query.filter != RecordFilter())
     else:
         await _export(session, scan, printer, file)
+    if any(topic_scan.decoder.warnings for topic_scan in scan.scans):
+        reason = "the result may be incomplete, since the filter could not decode some records"
+        raise OperationError(FailureKind.REFUSED, reason, "Supply their schema, or name another --format.")
     return UNAVAILABLE if scan.has_gaps else 0
 
 
