@@ -17,7 +17,8 @@ from kraft.admin.console.api.route import ClientName, ResourceName, RouteArgumen
 from kraft.admin.console.guard import ApiError
 from kraft.admin.console.permissions import EVERY, ResourceAction
 from kraft.admin.operations.errors import FailureKind, OperationError, translated
-from kraft.admin.operations.records.decoding.schemas import MAX_IMPORTS, SCHEMA_TYPES
+from kraft.admin.operations.records.decoding.schema_files import MAX_IMPORTS
+from kraft.admin.operations.records.decoding.schemas import SCHEMA_TYPES
 from kraft.admin.operations.schemas.changes import (
     Registration,
     apply_registration,

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.records.decoding.schemas import MAX_IMPORTS
+from kraft.admin.operations.records.decoding.schema_files import MAX_IMPORTS
 from kraft.admin.operations.schemas.changes import incompatibility
 from kraft.admin.operations.schemas.names import referenced_subject
 from kraft.schemas.parsing import parse
