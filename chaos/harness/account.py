@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from chaos.harness.picture import Scene, failovers
 from chaos.harness.run import Run
-from chaos.harness.verdict import OUTAGE, complaints, percentiles, unproven
+from chaos.harness.verdict import OUTAGE, complaints, injected_kinds, omitted_kinds, percentiles, unproven
 from chaos.harness.watcher import CONTROLLER
 from chaos.judge.anomalies import Judgement
 from chaos.launch import PACKAGES
@@ -21,15 +21,19 @@ def run_record(run: Run, judgement: Judgement) -> RunRecord:
     """Build the record of a complete or interrupted run."""
     options = run.options
     scene = run.scene
+    injected = ", ".join(injected_kinds(run))
+    conditions = f"under {injected}" if injected else "without a fault"
     record = RunRecord(
-        title=f"{options.controllers}+{options.brokers} nodes under {', '.join(options.nemeses)}",
+        title=f"{options.controllers}+{options.brokers} nodes {conditions}",
         seed=options.seed,
         command=options.command,
         version=version(),
         started=run.started,
         duration=0.0,
         judgement=judgement,
-        interrupted=unproven(run, judgement),
+        interrupted=run.failure,
+        unproven=unproven(run, judgement),
+        omitted_faults=tuple(omitted_kinds(run)),
         complaints=complaints(run),
     )
     if scene is None:

@@ -42,13 +42,17 @@ class Schedule:
     present: str = ""
 
     async def run(self, deadline: float, is_enough: Callable[[], bool] = bool) -> None:
-        """End early if `is_enough`. Raises TimeoutError if the cluster does not recover within BOUND."""
+        """Inject at least one fault, since a run without any shows nothing. End early if `is_enough`.
+
+        Raises NotRecoveredError if the cluster does not recover within BOUND.
+        """
         for number, name in enumerate(self._names()):
             now = time.monotonic()
-            if now + self.every > deadline or is_enough():
+            is_over = now + self.every > deadline or is_enough()
+            if is_over and self.faults:
                 return
             await self._inject_and_heal(NEMESES[name](self.stage, Random(f"{self.seed}/{number}")))
-            rest = now + self.every - time.monotonic()
+            rest = min(now + self.every, deadline) - time.monotonic()
             await asyncio.sleep(max(min(0.5, self.every), rest))
 
     def _names(self) -> Iterator[str]:

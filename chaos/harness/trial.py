@@ -18,7 +18,7 @@ from chaos.harness.nemeses.stalls import StalledDirectory
 from chaos.harness.options import HarnessOptions, OptionError
 from chaos.harness.power.mounting import enter_private_mounts
 from chaos.harness.run import Run
-from chaos.harness.verdict import held, verdict_lines
+from chaos.harness.verdict import has_failed, held, verdict_lines
 from chaos.judge.anomalies import Judgement, check
 from chaos.judge.history import Event
 from chaos.judge.history_file import HistoryWriter
@@ -28,6 +28,7 @@ from kraft.process.printable import printable
 
 HELD = 0
 FAILED = 1
+INCONCLUSIVE = 3
 INTERRUPTED = 130
 
 
@@ -67,7 +68,7 @@ def _tried(run: Run, interruptions: Interruptions) -> int:
     if held(run, judgement):
         return HELD
     keep_evidence(run, options.out / "evidence")
-    return FAILED
+    return FAILED if has_failed(run, judgement) else INCONCLUSIVE
 
 
 async def _interruptible(run: Run, interruptions: Interruptions) -> int:

@@ -54,8 +54,23 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
         yield from _timing(scene)
     yield from judgement.lines()
     yield from complaints(run)
+    yield f"faults injected: {', '.join(injected_kinds(run)) or 'none'}"
+    if omitted := omitted_kinds(run):
+        yield f"faults not injected: {', '.join(omitted)}. A longer --for reaches them."
     yield f"seed {run.options.seed}: {run.options.command}"
     yield _verdict(run, judgement)
+
+
+def injected_kinds(run: Run) -> list[str]:
+    """The kinds of fault that the run has injected, in the order of their first use."""
+    faults = () if run.scene is None else run.scene.schedule.faults
+    return list(dict.fromkeys(fault.name for fault in faults))
+
+
+def omitted_kinds(run: Run) -> list[str]:
+    """The kinds of fault that were asked for, and never injected."""
+    injected = injected_kinds(run)
+    return [kind for kind in run.options.nemeses if kind not in injected]
 
 
 def _by_library(run: Run, scene: Scene) -> Iterator[str]:
@@ -88,7 +103,12 @@ def _timing(scene: Scene) -> Iterator[str]:
 
 def held(run: Run, judgement: Judgement) -> bool:
     """Whether the run completed, was fully checked and had no problems."""
-    return judgement.held and not complaints(run) and unproven(run, judgement) is None
+    return not has_failed(run, judgement) and unproven(run, judgement) is None
+
+
+def has_failed(run: Run, judgement: Judgement) -> bool:
+    """Whether the run has found a problem, or could not be completed."""
+    return not judgement.held or bool(complaints(run)) or run.failure is not None
 
 
 def complaints(run: Run) -> list[str]:
@@ -101,16 +121,17 @@ def _complaints_of_logs(run: Run) -> list[str]:
 
 
 def unproven(run: Run, judgement: Judgement) -> str | None:
-    """The reason why the run is inconclusive even without a known violation; None if it is conclusive."""
-    if run.failure is not None:
-        return run.failure
+    """The reason why a completed run is inconclusive, with the remedy; None if the run is conclusive."""
+    if run.scene is None or not run.scene.schedule.faults:
+        return "no fault was injected. Raise --for."
     wanted = run.options.failovers
-    if wanted is not None and run.scene is not None and failovers(run.scene) < wanted:
-        return f"only {failovers(run.scene)} of {wanted} failovers in {run.options.duration:.0f} s"
+    reached = failovers(run.scene)
+    if wanted is not None and reached < wanted:
+        return f"only {reached} of {wanted} failovers in {run.options.duration:.0f} s. Raise --for."
     if not judgement.totals.acknowledged:
-        return "no record was acknowledged"
+        return "no record was acknowledged. Raise --for or --every."
     if judgement.totals.not_read_back:
-        return f"{judgement.totals.not_read_back} partitions were not read back"
+        return f"{judgement.totals.not_read_back} partitions were not read back. See the clients' logs."
     return None
 
 
@@ -123,7 +144,9 @@ def _verdict(run: Run, judgement: Judgement) -> str:
         return "THE CLUSTER FAILED OVER ALTHOUGH NO NODE HAD FAILED"
     if run.starved:
         return "A CLIENT STARVED BECAUSE OF A FAULT THAT DID NOT CONCERN IT"
+    if run.failure is not None:
+        return f"not finished: {run.failure}"
     reason = unproven(run, judgement)
     if reason is not None:
-        return f"not finished: {reason}"
+        return f"inconclusive: {reason}"
     return "passed: nothing lost, nothing duplicated, nothing out of order"

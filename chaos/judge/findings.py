@@ -75,6 +75,14 @@ OF_QUEUES = (
     Anomaly.START_WENT_BACK,
 )
 
+OF_TRANSACTIONS = (
+    Anomaly.UNCOMMITTED_READ,
+    Anomaly.INTERNAL_NONMONOTONIC_SEND,
+    Anomaly.READ_CYCLE,
+    Anomaly.COPIED_TWICE,
+    Anomaly.NOT_COPIED,
+)
+
 REORDERED = (
     Anomaly.INTERNAL_NONMONOTONIC_SEND,
     Anomaly.EXTERNAL_NONMONOTONIC_SEND,
@@ -103,6 +111,18 @@ class Totals:
     deliveries: int = 0
     """Records that members of share groups have acquired, with redeliveries."""
     dead_letters: int = 0
+
+    def could_show(self, kind: Anomaly) -> bool:
+        """Whether the history has the events that the check for this anomaly looks at."""
+        if kind in OF_QUEUES:
+            return self.deliveries > 0
+        if kind in OF_TRANSACTIONS:
+            return self.transactions > 0
+        if kind is Anomaly.LOST_COMMIT:
+            return self.offset_commits > 0
+        if kind is Anomaly.ABORTED_READ:
+            return self.aborted + self.refused > 0
+        return self.read > 0
 
     def of_queues(self) -> dict[str, int]:
         """The figures of share groups by name; empty in a history without deliveries."""

@@ -55,6 +55,8 @@ def _facts(record: RunRecord) -> str:
         ("version", escape(record.version)),
         ("started", f"{record.started:%Y-%m-%d %H:%M:%S %Z}, ran for {record.duration:,.1f} s"),
     ]
+    if record.omitted_faults:
+        rows.append(("faults not injected", escape(", ".join(record.omitted_faults))))
     if record.interrupted is not None:
         rows.append(("interrupted", f"{escape(record.interrupted)}; the report covers the run until then"))
     return "<dl>" + "".join(f"<dt>{name}</dt><dd>{value}</dd>" for name, value in rows) + "</dl>"
@@ -77,9 +79,15 @@ def _anomalies(judgement: Judgement | None) -> str:
             examples = "".join(f"<li>{escape(text)}</li>" for text in judgement.examples.get(kind, ()))
             cells = f"{escape(kind.value)}<ul>{examples}</ul>"
             rows.append(f'<tr><td class="number bad">{count:,}</td><td>{cells}</td></tr>')
-    absent = ", ".join(kind.value for kind in Anomaly if not judgement.count(kind))
     found = f"<h2>What is wrong</h2><table>{''.join(rows)}</table>" if rows else ""
-    return f"{found}<h2>Checks without violations</h2><p>{absent}</p>"
+    absent = [kind for kind in Anomaly if not judgement.count(kind)]
+    passed = [kind for kind in absent if judgement.totals.could_show(kind)]
+    idle = [kind for kind in absent if kind not in passed]
+    return found + _checks("Checks without violations", passed) + _checks("Checks not run", idle)
+
+
+def _checks(title: str, kinds: Sequence[Anomaly]) -> str:
+    return f"<h2>{title}</h2><p>{', '.join(kind.value for kind in kinds)}</p>" if kinds else ""
 
 
 def _faults(record: RunRecord) -> str:

@@ -64,7 +64,8 @@ class RunRecord:
     """All reported data of a run. `command` repeats the run; `figures` holds further totals by name.
 
     `interrupted` is the reason for an early end, or None. `judgement` is None if the run was not judged.
-    `complaints` lists problems found outside the history.
+    `unproven` is the reason why a completed run shows too little, or None. `complaints` lists problems found
+    outside the history. `omitted_faults` are the kinds that were asked for, and never injected.
     """
 
     title: str
@@ -81,6 +82,8 @@ class RunRecord:
     elections: Sequence[ReportedElection] = ()
     judgement: Judgement | None = None
     interrupted: str | None = None
+    unproven: str | None = None
+    omitted_faults: Sequence[str] = ()
     complaints: Sequence[str] = ()
     figures: Mapping[str, str] = field(default_factory=dict)
 
@@ -92,8 +95,8 @@ class Verdict(Enum):
     BROKEN = "BROKEN"
     INTERRUPTED = "INTERRUPTED"
     """No problem was found before the interruption."""
-    NOTHING_SHOWN = "NOTHING SHOWN"
-    """There was no judgement, or nothing to judge: no record was acknowledged and read."""
+    INCONCLUSIVE = "INCONCLUSIVE"
+    """The run has ended without a problem, but it had too few faults, records or checks."""
 
 
 def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
@@ -106,11 +109,15 @@ def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
         return Verdict.BROKEN, f"The cluster violated its guarantees: {', '.join(wrong)}{early}."
     if record.interrupted is not None:
         return Verdict.INTERRUPTED, f"{record.interrupted}. No violation was found until then."
+    if record.unproven is not None:
+        return Verdict.INCONCLUSIVE, f"No violation was found, but {record.unproven}"
     if judgement is None:
-        return Verdict.NOTHING_SHOWN, "The run was not judged."
+        return Verdict.INCONCLUSIVE, "The run was not judged."
     totals = judgement.totals
     if not totals.acknowledged or not totals.read:
-        return Verdict.NOTHING_SHOWN, "No record was acknowledged and read: this run shows nothing."
+        return Verdict.INCONCLUSIVE, "No record was acknowledged and read: this run shows nothing."
+    if not record.faults:
+        return Verdict.INCONCLUSIVE, "No fault was injected: this run shows nothing."
     faults = f"{len(record.faults):,} fault{'' if len(record.faults) == 1 else 's'}"
     sentence = f"{totals.acknowledged:,} records acknowledged through {faults}: all there, once, in order."
     if totals.unjudged:

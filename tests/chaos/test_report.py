@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 
 from chaos.judge.anomalies import Anomaly, Judgement, Totals
+from chaos.report.page import page as page_of
 from chaos.report.panels import clock_text, fault_colours, grouped, lanes_of
 from chaos.report.report import (
     FaultSpan,
@@ -30,6 +31,7 @@ CLEAN = Judgement(
 LOST = Judgement(
     {Anomaly.LOST_WRITE: 3}, Totals(sent=5, acknowledged=5, read=2), {Anomaly.LOST_WRITE: ("<record> 1",)}
 )
+KILL = FaultSpan("kill", "broker-1", 3, 4)
 NODES = ("controller-101", "controller-102", "controller-103", "broker-1", "broker-2", "broker-3")
 KINDS = (
     "kill",
@@ -163,7 +165,7 @@ def test_a_broken_run_takes_the_place_of_the_last_report(tmp_path: Path) -> None
     (tmp_path / "reports" / "new").mkdir(parents=True)
     for name in (HTML_NAME, PNG_NAME):
         (tmp_path / "reports" / "new" / name).write_text("HELD" * 100_000)
-    page = written(run(nodes=NODES, judgement=LOST, faults=[FaultSpan("kill", "broker-1", 3, 4)]), tmp_path)
+    page = written(run(nodes=NODES, judgement=LOST, faults=[KILL]), tmp_path)
     assert "HELD" not in page.words
     assert page.texts["h1"] == ["BROKEN"]
     assert ("header", "class", "broken") in page.attributes
@@ -175,7 +177,7 @@ def test_a_broken_run_takes_the_place_of_the_last_report(tmp_path: Path) -> None
 
 def test_an_empty_run(tmp_path: Path) -> None:
     page = written(run(duration=0.0, seed=None, judgement=None), tmp_path)
-    assert page.texts["h1"] == ["NOTHING SHOWN"]
+    assert page.texts["h1"] == ["INCONCLUSIVE"]
     assert ("header", "class", "open") in page.attributes
     assert page.words.count("nothing was measured") == 2
     assert "no faults" in page.words
@@ -195,15 +197,17 @@ def test_an_interrupted_run_and_texts_that_look_like_markup(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("how", "verdict"),
     [
-        ({}, Verdict.HELD),
+        ({"faults": [KILL]}, Verdict.HELD),
+        ({}, Verdict.INCONCLUSIVE),
+        ({"faults": [KILL], "unproven": "only 2 of 3 failovers."}, Verdict.INCONCLUSIVE),
         ({"judgement": LOST}, Verdict.BROKEN),
         ({"judgement": LOST, "interrupted": "Stopped"}, Verdict.BROKEN),
         ({"complaints": ["t-0 of broker-1 and broker-2 differ at byte 4"]}, Verdict.BROKEN),
         ({"interrupted": "Stopped"}, Verdict.INTERRUPTED),
         ({"interrupted": "Stopped", "judgement": None}, Verdict.INTERRUPTED),
-        ({"judgement": None}, Verdict.NOTHING_SHOWN),
-        ({"judgement": Judgement({}, Totals(), {})}, Verdict.NOTHING_SHOWN),
-        ({"judgement": Judgement({}, Totals(sent=9, acknowledged=9), {})}, Verdict.NOTHING_SHOWN),
+        ({"judgement": None}, Verdict.INCONCLUSIVE),
+        ({"judgement": Judgement({}, Totals(), {})}, Verdict.INCONCLUSIVE),
+        ({"judgement": Judgement({}, Totals(sent=9, acknowledged=9), {})}, Verdict.INCONCLUSIVE),
     ],
 )
 def test_verdicts(how: dict[str, object], verdict: Verdict) -> None:
@@ -212,9 +216,19 @@ def test_verdicts(how: dict[str, object], verdict: Verdict) -> None:
 
 def test_a_verdict_counts_unchecked_records() -> None:
     totals = Totals(sent=9, acknowledged=9, read=7, unjudged=2)
-    assert verdict_of(run(judgement=Judgement({}, totals, {})))[1] == (
-        "9 records acknowledged through 0 faults: all there, once, in order. 2 were not checked."
+    assert verdict_of(run(judgement=Judgement({}, totals, {}), faults=[KILL]))[1] == (
+        "9 records acknowledged through 1 fault: all there, once, in order. 2 were not checked."
     )
+
+
+def test_a_page_claims_only_the_checks_and_faults_that_ran() -> None:
+    text = page_of(run(faults=[KILL], omitted_faults=["bit-flip"]), "")
+    passed, idle = text.partition("Checks without violations")[2].split("Checks not run")
+    assert "lost write" in passed
+    assert "read cycle" in passed
+    assert "abandoned task" in idle
+    assert "lost commit" in idle
+    assert "<dt>faults not injected</dt><dd>bit-flip</dd>" in text
 
 
 def test_totals_that_ought_to_be_zero_are_marked() -> None:

@@ -1,5 +1,6 @@
 """A trial's output: the live view, plain lines and final figures."""
 
+import dataclasses
 from pathlib import Path
 from typing import Any, cast
 
@@ -14,6 +15,7 @@ from chaos.harness.interruptions import Interruptions
 from chaos.harness.picture import Scene, picture, status_line
 from chaos.harness.run import Run
 from chaos.harness.schedule import InjectedFault, Schedule
+from chaos.harness.stage import Stage
 from chaos.harness.trial import judge, keep_evidence
 from chaos.harness.verdict import failovers, held, verdict_lines
 from chaos.harness.watcher import CONTROLLER, ObservedElection, RunWatcher
@@ -22,10 +24,11 @@ from chaos.judge.history import Event, Outcome, Polled, Read, ReadBack, Sent, Se
 from chaos.judge.history_file import read_history
 from chaos.report.report import Verdict, verdict_of
 from kraft.client.cluster import ClusterClient, Partition
+from kraft.launch.local_cluster import LocalCluster, plan_cluster
 
 
 @pytest.fixture
-def scene() -> Scene:
+def scene(tmp_path: Path) -> Scene:
     observations = Observations()
     for line in (
         "S 100.5 t 0 1 0 10 -1 -1",
@@ -42,7 +45,8 @@ def scene() -> Scene:
         ObservedElection(101.0, CONTROLLER, 102, 101, 7),
         ObservedElection(110.0, "t-0", 1, 2, 5),
     ]
-    schedule = Schedule(cast(Any, None), ["kill"], seed=1, every=5.0)
+    stage = Stage(LocalCluster(plan_cluster(3, 3, tmp_path, 9092)), *[cast(Any, None)] * 3, [], [])
+    schedule = Schedule(stage, ["kill"], seed=1, every=5.0)
     schedule.faults = [
         InjectedFault("kill", 100.9, "node 102, the active controller", [102], 103.0, 104.5),
         InjectedFault("pause", 105.0, "node 3, a leader", [3]),
@@ -87,7 +91,7 @@ def test_an_election_counts_for_one_fault_only(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize(
-    ("wanted", "said"), [(2, "passed"), (3, "not finished: only 2 of 3 failovers in 60 s")]
+    ("wanted", "said"), [(2, "passed"), (3, "inconclusive: only 2 of 3 failovers in 60 s")]
 )
 def test_a_run_needs_the_failovers_that_were_asked_for(scene: Scene, tmp_path: Path, wanted, said) -> None:
     text = RunText("3+3", "kill", "1m", "8s", "7", "produce", None, secure=True, failovers=wanted)
@@ -103,8 +107,9 @@ def test_the_figures_end_with_the_command_and_the_verdict(scene: Scene, tmp_path
     scene.schedule.faults[1].recovered = 109.0
     run.tracebacks = ["broker-1"]
     judgement = check(READ_BACK)
-    *_, traceback, command, word = verdict_lines(run, judgement)
+    *_, traceback, faults, command, word = verdict_lines(run, judgement)
     assert traceback == "tracebacks in the logs of broker-1"
+    assert faults == "faults injected: kill, pause"
     assert command == (
         "seed 7: kraft chaos run --nodes 3+3 --nemesis kill,pause --for 1m --every 8s --seed 7 "
         "--records 30000 --workload produce"
@@ -131,8 +136,9 @@ READ_BACK = [
     [
         ({}, READ_BACK, Verdict.HELD, "passed"),
         ({"failure": "interrupted"}, READ_BACK, Verdict.INTERRUPTED, "not finished: interrupted"),
-        ({}, READ_BACK[:-1], Verdict.INTERRUPTED, "not finished: 1 partitions were not read back"),
-        ({}, READ_BACK[:1], Verdict.INTERRUPTED, "not finished: no record was acknowledged"),
+        ({}, READ_BACK[:-1], Verdict.INCONCLUSIVE, "inconclusive: 1 partitions were not read back"),
+        ({}, READ_BACK[:1], Verdict.INCONCLUSIVE, "inconclusive: no record was acknowledged"),
+        ({"scene": None}, READ_BACK, Verdict.INCONCLUSIVE, "inconclusive: no fault was injected"),
         ({"differing": ["t-0 differs"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
         ({"tracebacks": ["broker-1"]}, READ_BACK, Verdict.BROKEN, "NODES HAD INTERNAL ERRORS"),
         ({"needless_failovers": ["a new term"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER FAILED OVER"),
@@ -142,14 +148,26 @@ READ_BACK = [
 )
 @pytest.mark.cluster  # the report asks git for the commit
 def test_report_and_last_line_say_held_only_for_a_checked_run(
-    how: dict[str, Any], events: list[Event], verdict: Verdict, said: str, tmp_path: Path
+    how: dict[str, Any], events: list[Event], verdict: Verdict, said: str, scene: Scene, tmp_path: Path
 ) -> None:
     text = RunText("3+3", "kill", "1m", "8s", "7", "produce", None)
-    run = Run(parse_options(text, None, tmp_path / "out", keep=False), tmp_path, Console(), **how)
+    run = Run(parse_options(text, None, tmp_path / "out", keep=False), tmp_path, Console(), scene)
+    run = dataclasses.replace(run, **how)
     judgement = check(events)
     assert [*verdict_lines(run, judgement)][-1].startswith(said)
     assert verdict_of(run_record(run, judgement))[0] is verdict
     assert held(run, judgement) == (verdict is Verdict.HELD)
+
+
+@pytest.mark.cluster  # the report asks git for the commit
+def test_a_report_names_only_the_faults_that_were_injected(scene: Scene, tmp_path: Path) -> None:
+    text = RunText("3+3", "bit-flip,kill,pause", "1m", "8s", "7", "produce", None)
+    run = Run(parse_options(text, None, tmp_path / "out", keep=False), tmp_path, Console(), scene)
+    judgement = check(READ_BACK)
+    record = run_record(run, judgement)
+    assert record.title == "3+3 nodes under kill, pause"
+    assert record.omitted_faults == ("bit-flip",)
+    assert "faults not injected: bit-flip. A longer --for reaches them." in verdict_lines(run, judgement)
 
 
 def test_the_evidence_of_a_failed_run_is_kept(tmp_path: Path) -> None:
