@@ -30,7 +30,7 @@ def chaos() -> None:
     """Inject faults into simulated or real clusters, and check that no record is lost."""
 
 
-@app.command()
+@app.command(epilog="kraft chaos demo")
 def demo(
     input_: Annotated[
         Path | None, typer.Option("--input", help="A text file instead of the standard library's sources")
@@ -55,11 +55,11 @@ def demo(
     raise typer.Exit(status)
 
 
-app.command("check")(check_history)
-app.command("run")(run_trial)
-app.command("sim")(sim)
-app.command("search")(search)
-app.command("mutants")(mutants)
+app.command("check", epilog="kraft chaos check report/evidence/history.jsonl")(check_history)
+app.command("run", epilog="kraft chaos run --nemesis kill,pause --for 2m --out report")(run_trial)
+app.command("sim", epilog="kraft chaos sim --histories 100 --jobs 2")(sim)
+app.command("search", epilog="kraft chaos search --for 5m")(search)
+app.command("mutants", epilog="kraft chaos mutants --only replication")(mutants)
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ def main() -> None:
         exit_on_stop_signals(is_failure="--" in sys.argv)  # the command of `dev` has not run
     else:
         exit_on_sigterm_as_pid_1()
-    if sys.argv[1:2] == ["dev"]:
+    if sys.argv[1:2] == ["dev"] or sys.argv[1:3] == ["chaos", "app"]:
         from kraft.launch.forking import start_ahead
 
         start_ahead(syncs=any(word.startswith("--data-dir") for word in sys.argv))
@@ -63,12 +63,17 @@ def main() -> None:
         add_help_option=False, context_settings={"allow_extra_args": True, "ignore_unknown_options": True}
     )
     def chaos() -> int:
-        """Inject faults into throwaway clusters, and check that no record is lost."""
+        """Inject faults into your own program or into a cluster, and check that no record is lost."""
         if not CAN_FORK:
             return complain("kraft chaos does not run on Windows", advice="Use Linux, for example in WSL.")
-        from chaos.__main__ import app as chaos_app
+        from cli.chaos_group import add_commands, chaos_group
 
-        return invoke(chaos_app, f"{program} chaos", sys.argv[2:])
+        group = chaos_group()
+        if sys.argv[2:3] != ["app"]:  # the import of all simulations takes a second
+            from chaos.__main__ import app as own_commands
+
+            add_commands(group, own_commands)
+        return invoke(group, f"{program} chaos", sys.argv[2:])
 
     sys.exit(invoke(app, program, sys.argv[1:]))
 

@@ -20,12 +20,17 @@ _REGISTRY_VARIABLES: Final = (
 )
 
 
-def command_environment(inherited: Mapping[str, str], cluster: LocalCluster) -> dict[str, str]:
+def command_environment(
+    inherited: Mapping[str, str], cluster: LocalCluster, bootstrap: str | None = None
+) -> dict[str, str]:
     """The inherited variables, with those of `cluster_variables` replaced or removed.
 
     A shell may describe a production cluster by the same names, and no such value may reach a test.
+    `bootstrap` replaces the brokers' own addresses, such as by those of a proxy.
     """
     variables = {**inherited, **cluster_variables(cluster)}
+    if bootstrap is not None:
+        variables |= dict.fromkeys(_BOOTSTRAP_VARIABLES, bootstrap)
     return {name: text for name, text in variables.items() if text is not None}
 
 

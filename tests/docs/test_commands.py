@@ -141,6 +141,9 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
             return run_on_sample(verb, {"--execute"} & {*flags}, terminal)
         case ["recover", *_]:
             return run(["recover", *survivor_flags(Path.cwd()), *{"--execute"} & {*arguments}], terminal)
+        case ["chaos", "app", *flags]:  # tests/chaos_app runs the guide's program
+            command = [*KRAFT, "chaos", "app", *flags[: flags.index("--")], "--help"]
+            return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["chaos", *flags] if {"--soak", "soak"} & {*flags}:  # other tests run the shortest soaks
             command = [*KRAFT, *arguments, "--help"]
             return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode

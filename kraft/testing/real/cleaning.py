@@ -1,6 +1,6 @@
 """Removes the quotas, users, ACLs, transactions, groups, topics and schemas that a test has left."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -43,7 +43,17 @@ _LEAVE = -1
 """A resource type, a config source, an operation on a config, and a member epoch."""
 
 
-async def clean(observer: Observer, brokers: Sequence[int], security: LocalSecurity | None = None) -> None:
+def _is_never(_: str) -> bool:
+    return False
+
+
+async def clean(
+    observer: Observer,
+    brokers: Sequence[int],
+    security: LocalSecurity | None = None,
+    *,
+    keeps_schemas: bool = False,
+) -> None:
     """Return when no broker has a leftover. Raises TimeoutError or ClusterError.
 
     Quotas go first, because they would slow the cleaning down. The pending offsets of transactions keep a
@@ -56,7 +66,21 @@ async def clean(observer: Observer, brokers: Sequence[int], security: LocalSecur
     for remove in (_abort_transactions, _delete_groups, _delete_group_settings):
         await concurrently([observer.until(partial(remove, observer.client, broker)) for broker in brokers])
     await observer.until(partial(_delete_topics, observer, brokers))
-    await observer.until(partial(_delete_schemas, observer, brokers))
+    if not keeps_schemas:
+        await observer.until(partial(_delete_schemas, observer, brokers))
+
+
+async def expire_sessions(
+    observer: Observer, brokers: Sequence[int], is_alive: Callable[[str], bool]
+) -> None:
+    """Abort open transactions and remove the members of groups, as their timeouts would. Raises TimeoutError.
+
+    A transaction or a member stays if its id `is_alive`.
+    """
+    for end in (_abort_transactions, _remove_all_members):
+        await concurrently(
+            [observer.until(partial(end, observer.client, broker, is_alive)) for broker in brokers]
+        )
 
 
 async def _delete_schemas(observer: Observer, brokers: Sequence[int]) -> bool:
@@ -106,17 +130,20 @@ async def _delete_quotas(client: ClusterClient, broker: int) -> bool:
     return not listed.error_code and not removals
 
 
-async def _abort_transactions(client: ClusterClient, broker: int) -> bool:
+async def _abort_transactions(
+    client: ClusterClient, broker: int, is_alive: Callable[[str], bool] = _is_never
+) -> bool:
     """Fence the producer of each unfinished transaction; returns whether there was none."""
     listed = await client.call(
         broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=_UNFINISHED)
     )
-    for transaction in listed.transaction_states:
+    abandoned = [state for state in listed.transaction_states if not is_alive(state.transactional_id)]
+    for transaction in abandoned:
         request = InitProducerIdRequest(
             transactional_id=transaction.transactional_id, transaction_timeout_ms=1
         )
         await client.call(broker, ApiKey.INIT_PRODUCER_ID, request)
-    return not listed.error_code and not listed.transaction_states
+    return not listed.error_code and not abandoned
 
 
 async def _delete_groups(client: ClusterClient, broker: int) -> bool:
@@ -132,7 +159,20 @@ async def _delete_groups(client: ClusterClient, broker: int) -> bool:
     return not listed.error_code and not any(result.error_code for result in deleted.results)
 
 
-async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
+async def _remove_all_members(client: ClusterClient, broker: int, is_alive: Callable[[str], bool]) -> bool:
+    """Remove the members of one coordinator's groups; returns whether the coordinator has listed them."""
+    listed: ListGroupsResponse = await client.call(broker, ApiKey.LIST_GROUPS, ListGroupsRequest())
+    for group in listed.groups:
+        await _remove_members(client, broker, group, is_alive)
+    return not listed.error_code
+
+
+async def _remove_members(
+    client: ClusterClient,
+    broker: int,
+    group: ListGroupsResponse.ListedGroup,
+    is_alive: Callable[[str], bool] = _is_never,
+) -> None:
     name = group.group_id
     if group.group_type.lower() == "share":
         found = await client.call(broker, ApiKey.SHARE_GROUP_DESCRIBE, ShareGroupDescribeRequest([name]))
@@ -146,9 +186,12 @@ async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsR
     else:
         described = await client.call(broker, ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest(groups=[name]))
     members = [
-        LeaveGroupRequest.MemberIdentity(member_id=member.member_id) for member in described.groups[0].members
+        LeaveGroupRequest.MemberIdentity(member_id=member.member_id)
+        for member in described.groups[0].members
+        if not is_alive(member.member_id)
     ]
-    await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
+    if members:
+        await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
 
 
 async def _delete_group_settings(client: ClusterClient, broker: int) -> bool:
