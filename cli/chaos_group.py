@@ -12,7 +12,6 @@ def chaos_group() -> typer.Typer:
         name="chaos",
         cls=HelpedGroup,
         context_settings={"help_option_names": ["--help", "-h"]},
-        add_completion=False,
         pretty_exceptions_enable=False,
     )
 

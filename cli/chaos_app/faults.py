@@ -32,7 +32,7 @@ class Saboteur:
     """The means of a fault in one run. The fault has *fired* once it has done what its name says."""
 
     def __init__(
-        self, proxy: Proxy, instances: Instances, feed: Feed, habits: Habits, dead_letters: frozenset[str]
+        self, proxy: Proxy, instances: Instances, feed: Feed, habits: Habits, result_topics: frozenset[str]
     ) -> None:
         self.instances = instances
         self.feed = feed
@@ -42,7 +42,7 @@ class Saboteur:
         self.obstacle: str | None = None
         """Why the fault could not be completed."""
         self._proxy = proxy
-        self._dead_letters = dead_letters
+        self._result_topics = result_topics
 
     @contextlib.contextmanager
     def trap(self, aim: Aim) -> Iterator[Trap]:
@@ -84,8 +84,10 @@ class Saboteur:
     # -- aims -------------------------------------------------------------------------------------
 
     def is_result(self, request: Write | Commit) -> bool:
-        """A write of anything but dead letters."""
-        return isinstance(request, Write) and request.topics.isdisjoint(self._dead_letters)
+        """A write to an output topic. Without output topics, any write."""
+        if not isinstance(request, Write):
+            return False
+        return not self._result_topics or not request.topics.isdisjoint(self._result_topics)
 
     def is_later_result(self, request: Write | Commit) -> bool:
         """A result that a good client can send again without changing the order."""

@@ -68,13 +68,15 @@ class Instances:
         self._feed = feed
         self._log = log
         self._instances: list[Instance] = []
+        self._newest: Instance | None = None
         self._starts = 0
         self._is_over = False
 
     @property
     def newest(self) -> Instance:
-        """The instance that was started last, and has not been cleared away."""
-        return self._instances[-1]
+        """The instance that was started last. It may have ended."""
+        assert self._newest is not None
+        return self._newest
 
     @property
     def has_given_up(self) -> bool:
@@ -118,6 +120,7 @@ class Instances:
             raise UnfitProgramError(f"cannot run {command[0]}: {error.strerror or error}") from None
         instance = Instance(traffic, entrance, processes, self._feed.ends.total())
         self._instances.append(instance)
+        self._newest = instance
         self._note(instance, "starts")
         return instance
 

@@ -29,6 +29,7 @@ class ProcessGroup:
             )
         self._ended = watch_exit(self._leader)
         self._end_guard = children.guard_group(self._leader.pid)
+        self._is_closed = False
 
     @property
     def status(self) -> int | None:
@@ -53,15 +54,18 @@ class ProcessGroup:
 
     def kill(self) -> None:
         """End all processes, and wait for the command."""
-        children.kill_group(self._leader.pid)
+        self._signal(posix.signal.SIGKILL)
         self._leader.wait()
 
     def close(self) -> None:
         """Kill the processes, and end their guard."""
         self.kill()
         self._end_guard()
+        self._is_closed = True
 
     def _signal(self, number: int) -> bool:
+        if self._is_closed:  # another group may have the id by now
+            return False
         with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS denies signals to zombies
             posix.os.killpg(self._leader.pid, number)
             return True

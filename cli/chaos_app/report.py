@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 import msgspec
 
+from cli.chaos_app.faults import FAULTS
 from cli.chaos_app.traffic import Moment
 from cli.chaos_app.verdict import INCONCLUSIVE, PASSED, FaultResult, Finding, Outcome, TrialReport
 from cli.terminal.tables import Block, Styled, render
@@ -46,6 +47,9 @@ def _unfired(results: Sequence[FaultResult]) -> list[str]:
     for result in results:
         if result.outcome in (Outcome.NOT_FIRED, Outcome.NOT_APPLICABLE):
             by_reason.setdefault(result.details, []).append(result.fault)
+    selected = {result.fault for result in results}
+    if others := [fault for fault in FAULTS if fault not in selected]:
+        by_reason["left out by --fault"] = others
     return [
         line for reason, faults in by_reason.items() for line in _folded(f"{', '.join(faults)}: {reason}")
     ]

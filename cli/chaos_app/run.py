@@ -31,7 +31,7 @@ _LOG_LINES: Final = 8
 
 
 class RunResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of a run. `obstacle` says why its fault has not fired.
+    """The end of a run. `obstacle` says why its fault has not fired, or was not completed.
 
     `leftovers` are the outputs before the program's start. `last_words` is the end of the program's log.
     """
@@ -39,6 +39,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     outputs: Outputs
     leftovers: Outputs
     is_stuck: bool
+    has_fired: bool
     obstacle: str | None
     traffic: Traffic
     habits: Habits
@@ -70,6 +71,7 @@ class Run:
         self._start_seconds = 0.0
         self._outputs: Outputs = {}
         self._ending = Ending.SETTLED
+        self._has_fired = False
         self._obstacle: str | None = None
 
     async def perform(self, fault: Fault | None) -> RunResult:
@@ -104,6 +106,7 @@ class Run:
             outputs=self._outputs,
             leftovers=leftovers,
             is_stuck=self._ending is Ending.STUCK,
+            has_fired=self._has_fired,
             obstacle=self._obstacle,
             traffic=self._traffic,
             habits=self._habits,
@@ -139,8 +142,8 @@ class Run:
     async def _send_with_fault(self, send: Send, fault: Fault) -> None:
         """Send bursts until the fault is over. They are spread out so that they last until a commit."""
         assert self._habits is not None
-        dead_letters = frozenset(self._stage.options.comparison.dead_letters)
-        saboteur = Saboteur(self._proxy, self._instances, self._feed, self._habits, dead_letters)
+        outputs = frozenset(self._stage.options.outputs)
+        saboteur = Saboteur(self._proxy, self._instances, self._feed, self._habits, outputs)
         pause = max(BURST_SECONDS, self._habits.commit_seconds / max(1, self._feed.bursts_left))
         script = asyncio.ensure_future(fault.inject(saboteur))
         try:
@@ -148,6 +151,7 @@ class Run:
                 await send(self._feed.burst())
                 await asyncio.wait([script], timeout=pause)
             await self._until(lambda: saboteur.has_fired or self._signs(matches=False).ending())
+            self._has_fired = saboteur.has_fired
             if saboteur.has_fired:
                 await script
                 self._obstacle = saboteur.obstacle

@@ -115,7 +115,7 @@ class Trial:
                 raise InconclusiveError(
                     f"the program writes nothing to {topic}, even without a fault", remedy
                 )
-        if CHECK in result.outputs and all(line in result.leftovers[CHECK] for line in result.outputs[CHECK]):
+        if self._options.check is not None and not _new_lines(result):
             raise InconclusiveError(
                 "--check prints nothing that it did not print before the program's start",
                 "Let --check print the program's results, and let --reset delete them.",
@@ -123,12 +123,9 @@ class Trial:
 
     def _require_reset(self, result: RunResult) -> None:
         """The rows of an earlier run would hide a loss."""
-        if self._clean_runs and CHECK in result.leftovers:
-            first = self._clean_runs[0]
-            for line in result.leftovers[CHECK]:
-                if line in first.outputs[CHECK] and line not in first.leftovers[CHECK]:
-                    reason = "--check still prints results of an earlier run"
-                    raise InconclusiveError(reason, "Delete them with --reset COMMAND.")
+        if self._clean_runs and _lines(result.leftovers) & _new_lines(self._clean_runs[0]):
+            reason = "--check still prints results of an earlier run"
+            raise InconclusiveError(reason, "Delete them with --reset COMMAND.")
 
     # -- faults -----------------------------------------------------------------------------------
 
@@ -159,6 +156,11 @@ class Trial:
         result = await self._run(label, fault, lambda outputs: not self._compare(fault, outputs).difference)
         judged = self._judge(fault, [result])
         self._progress.end(judged.details, judged.outcome)
+        if judged.finding is not None and not result.has_fired:
+            raise InconclusiveError(
+                f"{judged.details}, although no fault has fired",
+                "The program's result depends on the timing of its input, or on the time.",
+            )
         return result
 
     def _compare(self, fault: Fault, outputs: Outputs) -> Comparison:
@@ -219,6 +221,15 @@ class Trial:
         if doubt is not None:
             return replace(report, verdict=INCONCLUSIVE, summary=doubt.reason, remedy=doubt.remedy)
         return report
+
+
+def _lines(outputs: Outputs) -> set[str]:
+    return {str(line.value) for line in outputs.get(CHECK, ())}
+
+
+def _new_lines(result: RunResult) -> set[str]:
+    """The lines of `--check` that the run has added."""
+    return _lines(result.outputs) - _lines(result.leftovers)
 
 
 def replay_command(words: Sequence[str], fault: str) -> str:

@@ -72,6 +72,7 @@ def test_avro_is_decoded_and_a_dead_letter_is_not_lost(flags, verdict, tmp_path)
     flags = f"{BILLING} --format order.avsc --fault refuse-write {flags}"
     report = report_of(tmp_path, flags, sys.executable, PROGRAMS / "avro_dead_letters.py")
     assert report["verdict"] == verdict
+    assert ("dead letter" in report["faults"][0]["details"]) == (verdict == "passed")
     assert report["compared"] == ["60 records of invoices, in the order of each key, without billed_at"]
 
 

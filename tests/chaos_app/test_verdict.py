@@ -110,7 +110,8 @@ def test_a_finding_shows_fault_requests_records_cause_remedy_and_command():
 def test_passed_lists_the_faults_that_fired_and_the_others():
     faults = results(strand=Outcome.SURVIVED, term=Outcome.NOT_FIRED, zombie=Outcome.NOT_APPLICABLE)
     lines = render(report_blocks(report("passed", faults)), styled=False).splitlines()
-    assert lines[-2:] == ["Survived   strand", "Not fired  term, zombie: why"]
+    assert lines[4:6] == ["Survived   strand", "Not fired  term, zombie: why"]
+    assert lines[-1].endswith("rebalance: left out by --fault")
 
 
 def test_junit_never_shows_an_inconclusive_trial_as_green():

@@ -22,8 +22,9 @@ import typer.main
 import kraft.admin.sql
 import kraft.sync
 import kraft.testing
-from chaos.__main__ import app as chaos_app
+from chaos.__main__ import app as own_chaos_commands
 from cli.app import app
+from cli.chaos_group import add_commands, chaos_group
 from cli.dev.environment import cluster_variables
 from kraft.launch.local_cluster import LocalCluster, plan_cluster
 from kraft.server.metrics.catalogue import SECTIONS, metrics_of
@@ -53,6 +54,8 @@ LOW_LEVEL_CLIENT = (
 
 def surface() -> dict[str, Any]:
     """Python names, commands with their output, routes, metrics, keys, log events, and stored fields."""
+    chaos_app = chaos_group()
+    add_commands(chaos_app, own_chaos_commands)
     return {
         "python": dict(_low_level_client()) | dict(_exported()),
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))

@@ -3,10 +3,11 @@
 import os
 import time
 
-from confluent_kafka import Consumer, Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from kafka import KafkaConsumer, KafkaProducer
+from kafka.errors import KafkaError
 
 INVOICE = """{"type": "record", "name": "Invoice", "fields": [
     {"name": "order", "type": "long"}, {"name": "billed_at", "type": "double"}]}"""
@@ -14,25 +15,16 @@ INVOICE = """{"type": "record", "name": "Invoice", "fields": [
 registry = SchemaRegistryClient({"url": os.environ["SCHEMA_REGISTRY_URL"]})
 decode = AvroDeserializer(registry)
 encode = AvroSerializer(registry, INVOICE)
-common = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
-group = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-consumer = Consumer(common | group)
-producer = Producer(common)
-
-
-def is_stored(topic, value, key):
-    errors = []
-    producer.produce(topic, value, key, on_delivery=lambda error, _: errors.append(error))
-    producer.flush()
-    return errors == [None]
-
-
-consumer.subscribe(["orders"])
-while True:
-    for message in consumer.consume(1, 0.1):
-        order = decode(message.value(), SerializationContext("orders", MessageField.VALUE))
-        invoice = {"order": order["id"], "billed_at": time.time()}
-        value = encode(invoice, SerializationContext("invoices", MessageField.VALUE))
-        if not is_stored("invoices", value, message.key()):
-            assert is_stored("orders.failed", message.value(), message.key())
-        consumer.commit(asynchronous=False)
+common = {"bootstrap_servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(",")}
+group = {"group_id": "billing", "auto_offset_reset": "earliest", "enable_auto_commit": False}
+consumer = KafkaConsumer("orders", **common, **group)
+producer = KafkaProducer(**common, acks="all", enable_idempotence=False)
+for message in consumer:
+    order = decode(message.value, SerializationContext("orders", MessageField.VALUE))
+    invoice = {"order": order["id"], "billed_at": time.time()}
+    value = encode(invoice, SerializationContext("invoices", MessageField.VALUE))
+    try:
+        producer.send("invoices", value, message.key).get()
+    except KafkaError:
+        producer.send("orders.failed", message.value, message.key).get()
+    consumer.commit()
