@@ -3,7 +3,7 @@
 import asyncio
 import os
 
-from faststream import FastStream
+from faststream import AckPolicy, FastStream
 from faststream.kafka import KafkaBroker
 from pydantic import BaseModel
 
@@ -13,7 +13,8 @@ class User(BaseModel):
 
 
 def create_app(servers: str) -> FastStream:
-    broker = KafkaBroker(servers.split(","))
+    # With FastStream's defaults, a crash or a failover can lose a greeting.
+    broker = KafkaBroker(servers.split(","), enable_idempotence=True, ack_policy=AckPolicy.NACK_ON_ERROR)
 
     @broker.subscriber("users", group_id="greeter", auto_offset_reset="earliest")
     @broker.publisher("greetings")
