@@ -260,6 +260,7 @@ async def alter(
         configs=assignments(config, "--config"),
         unset=unset or (),
     )
+    plan = session.previewed(plan)
     session.warn(*plan.warnings)
     if session.proceeds(f"alter topic {name}", Impact.DESTROYS if plan.loses_records else Impact.ALTERS):
         await changes.apply_topic_change(session.target, plan)
@@ -305,6 +306,8 @@ async def delete(
     names = await TOPICS.expand(session, name, required=not if_exists)
     topics = await require_topics(session.target, names, missing_ok=if_exists)
     topics.sort(key=lambda topic: names.index(topic.name))
+    for topic in topics if session.is_preview or topics[1:] else ():
+        await removal.require_deletion_right(session.target, topic.name)
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
     session.warn(*(plan.table_warning for plan in plans if plan.table_warning))
     losses = [_loss(plan) for plan in plans]
@@ -378,7 +381,8 @@ async def truncate(
         for truncation in plan.partitions
     )
     header = ("partition", "start", "new start", "to delete" if session.is_preview else "deleted", "kept")
-    session.show(plan, lambda: [Table(header, rows), *session.finished.values()], [name])
+    understood = [] if plan.time_ms is None else [Remark(f"before {format_time(plan.time_ms)}")]
+    session.show(plan, lambda: [Table(header, rows), *understood, *session.finished.values()], [name])
 
 
 @noun.command(

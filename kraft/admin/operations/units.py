@@ -1,7 +1,7 @@
 """Reads and writes durations, sizes and times as people do. A parser raises OperationError."""
 
 import re
-from datetime import UTC, datetime, time, timedelta, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from fractions import Fraction
 from typing import Final
 
@@ -12,6 +12,11 @@ _NUMBER: Final = r"[0-9]{1,19}(?:\.[0-9]{1,9})?"
 _INT64_MAX: Final = 2**63 - 1
 _PREFIXES: Final = "KMGTP"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_TIME_ADVICE: Final = "Write it like '2h ago', 14:30 or 2025-01-31T14:30:00Z."
+_CALENDAR_TIME: Final = re.compile(
+    r"(?P<day>today|yesterday|[0-9]{4}-?(?:[0-9]{2}-?[0-9]{2}|w[0-9]{2}(?:-?[0-9])?))?"
+    r"(?:(?:^|(?<=y)|[ t]) *(?P<clock>[0-9].*))?"
+)
 
 
 def parse_duration_ms(text: str) -> int:
@@ -60,32 +65,60 @@ def parse_time_ms(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     """Milliseconds since the epoch of a time. A time without an offset is in `zone`, by default local.
 
     The forms are `now`, `2h ago`, `-2h`, `today`, `yesterday`, `14:30`, ISO 8601, and `@1700000000000`.
-    Without the `@`, a number has ten digits as seconds or thirteen as milliseconds.
+    Without the `@`, only a number of ten or thirteen digits is a Unix time.
     """
     words = text.strip().lower()
     if words == "now":
         return now_ms
     if words.endswith("ago") or words.startswith("-"):
         return max(0, now_ms - parse_duration_ms(re.sub(r"(?i)^-|ago$", "", text.strip())))
-    if re.fullmatch(r"@[0-9]{1,18}|[0-9]{13}", words):
-        return int(words.removeprefix("@"))
-    if re.fullmatch(r"[0-9]{10}", words):
-        return int(words) * 1000
+    if re.fullmatch(r"@[0-9]{1,18}|[0-9]{10}|[0-9]{13}", words):
+        return _unix_time_ms(int(words.removeprefix("@")), text)
     try:
         moment = _calendar_time(words, datetime.fromtimestamp(now_ms / 1000, zone))
         return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone).timestamp() * 1000))
     except ValueError, OverflowError:
-        raise invalid(
-            f"{text!r} is not a time", "Write it like '2h ago', 14:30 or 2025-01-31T14:30:00Z."
-        ) from None
+        raise invalid(f"{text!r} is not a time", _TIME_ADVICE) from None
+
+
+def is_meant_as_time(text: str) -> bool:
+    """Whether a text that may also be an offset has the signs of a time, and so needs a time's advice."""
+    return "@" in text or ":" in text
+
+
+def _unix_time_ms(number: int, text: str) -> int:
+    """The number's length gives its unit. Both units begin in 1973, so `@0400` is no time in 1970."""
+    digits = len(str(number))
+    if digits in (9, 10):
+        return number * 1000
+    if digits >= 12 or number == 0:
+        return number
+    advice = f"A Unix time has 10 digits as seconds, or 13 as milliseconds. {_TIME_ADVICE}"
+    raise invalid(f"{text!r} is not a time", advice)
 
 
 def _calendar_time(words: str, now: datetime) -> datetime:
-    found = re.fullmatch(r"(today|yesterday)? *(?:([0-9]{1,2})(:.+))?", words)
+    """A day, a time of day, or both. Raises ValueError."""
+    found = _CALENDAR_TIME.fullmatch(words)
     if not words or not found:
-        return datetime.fromisoformat(words.upper())
-    clock = time.fromisoformat(found[2].zfill(2) + found[3].upper()) if found[2] else time()
-    return datetime.combine(now.date() - timedelta(days=found[1] == "yesterday"), clock)
+        raise ValueError(words)
+    has_date = found["day"] not in (None, "today", "yesterday")
+    clock = _time_of_day(found["clock"], needs_colon=not has_date) if found["clock"] else time()
+    if has_date:
+        return datetime.combine(date.fromisoformat(found["day"].upper()), clock)
+    today = (now.astimezone(clock.tzinfo) if clock.tzinfo else now).date()
+    return datetime.combine(today - timedelta(days=found["day"] == "yesterday"), clock)
+
+
+def _time_of_day(words: str, *, needs_colon: bool) -> time:
+    """ISO 8601, or the console's form `4:00:00 UTC+5:30`. Raises ValueError."""
+    if needs_colon and not re.match("[0-9]{1,2}:", words):
+        raise ValueError(words)
+    clock, utc, offset = words.partition("utc")
+    if utc:
+        clock = clock.rstrip() + (offset or "z")
+    two_digit_hours = re.sub(r"(?<![^+-])(?=[0-9](?::|$))", "0", clock)
+    return time.fromisoformat(two_digit_hours.upper())
 
 
 def format_size(size: float) -> str:

@@ -19,7 +19,7 @@ def test_the_count_of_a_compacted_topic_is_an_upper_bound(cli, name):
     compacted, plain = (row.split() for row in cli(f"topics list {name}-* -o table").rows[1:])
     assert [(each[3], each[-1]) for each in (compacted, plain)] == [("<=1", "compact"), ("<=1", "delete")]
     assert ", at most 1 record, " in cli(f"topics describe {name}-compact -o table").stdout
-    assert "to delete at most 1 record of" in cli(f"topics truncate {name}-compact").stderr
+    assert "to delete at most 1 record of" in cli(f"topics truncate {name}-delete").stderr
 
 
 async def test_only_the_count_of_an_empty_topic_is_exact(cli, target, name):

@@ -128,7 +128,7 @@ async def test_truncation_shows_a_preview_until_it_is_executed(
 async def test_a_wrong_truncation_says_what_to_do(cli: CommandRunner, target: Target, name: str) -> None:
     await fill(target, name, 1, **{"cleanup.policy": "compact"})
     for words, status, advice in (
-        (name, 1, "Set cleanup.policy=compact,delete first. Truncated partitions: none."),
+        (name, 1, "Set cleanup.policy=compact,delete first."),
         (f"{name} -p 7", 1, "Choose from 0 to 0."),
         (f"{name} --before soon", 2, "Write it like '2h ago'"),
         (f"{name} --before now --before-offset 1", 2, "Give only one"),
@@ -137,6 +137,14 @@ async def test_a_wrong_truncation_says_what_to_do(cli: CommandRunner, target: Ta
         ("__consumer_offsets", 2, "Use `kraft groups`"),
     ):
         assert advice in (await cli.run(f"topics truncate --execute {words}", status=status)).stderr
+
+
+async def test_a_late_refusal_names_the_truncated_partitions(cli, target, name):
+    await fill(target, name, 1)
+    plan = await removal.plan_truncation(target, name)
+    await cli.run("topics alter -c cleanup.policy=compact", name)
+    with pytest.raises(OperationError, match=r"only compacted.* Truncated partitions: none"):
+        await removal.apply_truncation(target, plan)
 
 
 async def test_a_plan_spares_a_later_topic_of_the_same_name(target: Target, name: str) -> None:
@@ -187,11 +195,11 @@ async def test_a_deleted_late_record_does_not_make_newer_records_look_old(
         await target.client.topic(name).send(b"v", timestamp=timestamp)
     await cli.run("topics truncate --before-offset 1 --execute", name)
     status, start = (0, 2) if kind == "kraft" else (1, 1)
-    found = await cli.run("consume --from @5000 --exit", name, status=status)
+    found = await cli.run("consume --from 1970-01-01T00:00:05Z --exit", name, status=status)
     assert found.rows == ([] if status else ["v", "v"])
-    await cli.run(f"copy {name} --as {name}-2 --until @5000", status=status)
-    await cli.run(f"groups reset {name} --to @5000 --topic", name, status=status)
-    await cli.run("topics truncate --before @5000 --execute", name, status=status)
+    await cli.run(f"copy {name} --as {name}-2 --until 1970-01-01T00:00:05Z", status=status)
+    await cli.run(f"groups reset {name} --to 1970-01-01T00:00:05Z --topic", name, status=status)
+    await cli.run("topics truncate --before 1970-01-01T00:00:05Z --execute", name, status=status)
     assert starts(await cli.run_json("topics describe", name)) == [start]
-    await cli.run("topics truncate --before @902000 --execute", name)
+    await cli.run("topics truncate --before 1970-01-01T00:15:02Z --execute", name)
     assert starts(await cli.run_json("topics describe", name)) == [4]

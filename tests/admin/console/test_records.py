@@ -30,7 +30,7 @@ async def test_records_are_found_by_key_value_header_field_and_time(api: ApiClie
         {"value": ": 1"},
         {"header": "h=1"},
         {"field": ["n>0", "n<2"]},
-        {"start": "@500", "until": "@1500"},
+        {"start": "1970-01-01T00:00:00.5Z", "until": "1970-01-01T00:00:01.5Z"},
     ):
         assert await api.values(topic, **query) == [values[1]], query
     assert await api.values(topic, key="null") == []

@@ -32,7 +32,23 @@ def test_sizes() -> None:
 def test_times() -> None:
     hours = {"now": 12, "2h ago": 10, "-2h": 10, "today": -1, "yesterday 9:00": -16, "14:00Z": 14}
     hours |= {"2025-01-31": -1, "2025-01-31 03:00+02:00": 1, "1738281600": 0, "1738281600000": 0}
+    hours |= {
+        "@1738281600": 0,
+        "@1738281600000": 0,
+        "20250131": -1,
+        "20250131T0300Z": 3,
+        "yesterday9:00": -16,
+    }
+    hours |= {"14:00:00 UTC+9": 5, "2025-01-31 5:30:00 UTC+5:30": 0, "4:00 UTC": 4, "2:00 UTC+13": 13}
     assert {text: (parse_time(text) - MIDNIGHT) / HOUR for text in hours} == hours
+
+
+@pytest.mark.parametrize(
+    "text", ["@0400", "@2027", "@20270110", "@17382816000", "0400", "2027", "4:00 am", "2025-01-31+02:00"]
+)
+def test_a_time_is_not_taken_for_another(text: str) -> None:
+    with pytest.raises(OperationError, match="is not a time"):
+        parse_time(text)
 
 
 @given(strategies.integers(0, 10**13) | strategies.integers(0, 10**18 - 1))

@@ -7,7 +7,7 @@ import msgspec
 
 from kafkawire.versions.offset_positions import EARLIEST, LATEST
 from kraft.admin.operations.errors import OperationError, invalid
-from kraft.admin.operations.units import format_time, parse_time_ms
+from kraft.admin.operations.units import format_time, is_meant_as_time, parse_time_ms
 
 _ENDS: Final = {
     "beginning": EARLIEST,
@@ -16,6 +16,8 @@ _ENDS: Final = {
     "end": LATEST,
     "latest": LATEST,
 }
+_BEYOND_MILLISECONDS: Final = 10**15
+"""Such a number counts microseconds or nanoseconds. As milliseconds, it would skip all records."""
 
 
 class ToTime(msgspec.Struct, frozen=True):
@@ -76,8 +78,14 @@ def parse_goal(text: str, now_ms: int) -> ResetGoal:
     try:
         timestamp = parse_time_ms(text, now_ms)
     except OperationError:
+        if is_meant_as_time(text):
+            raise
         advice = "Write it like beginning, end, 1500, -100, '2h ago' or 2025-01-31T14:30:00Z."
         raise invalid(f"{text!r} is not an offset, a shift or a time", advice) from None
+    if timestamp >= _BEYOND_MILLISECONDS:
+        raise invalid(
+            f"{text!r} is not a time", "A Unix time has 10 digits as seconds, or 13 as milliseconds."
+        )
     if timestamp > now_ms and not words.startswith("@"):
         advice = (
             f"Add the day or the zone, as in 'yesterday 23:00'. To use this time anyway, write @{timestamp}."

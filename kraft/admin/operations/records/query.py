@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from kraft.admin.operations.errors import OperationError, invalid
-from kraft.admin.operations.units import parse_time_ms
+from kraft.admin.operations.units import is_meant_as_time, parse_time_ms
 
 MAX_LAST: Final = 1_000_000
 
@@ -46,6 +46,8 @@ def parse_position(text: str) -> RecordPosition:
     try:
         return RecordPosition("time", parse_time_ms(text, time.time_ns() // 1_000_000))
     except OperationError:
+        if is_meant_as_time(text):
+            raise
         advice = "Write beginning, end, an offset, -10, or a time like '2h ago' or 2025-01-31T14:30:00Z."
         raise invalid(f"{text!r} is not a position", advice) from None
 

@@ -1,15 +1,19 @@
 """Deletes topics, and the oldest records of partitions."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 from uuid import UUID
 
 import msgspec
 
+from kafkawire.access.acls import AclOperation
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
-from kraft.admin.operations.errors import OperationError, check, invalid, refusal
+from kafkawire.shell_words import shell_safe
+from kraft.admin.operations.configs.reading import topic_values
+from kraft.admin.operations.errors import OperationError, check, denial, invalid, refusal
 from kraft.admin.operations.iceberg.losses import deletion_warning, table_warnings
 from kraft.admin.operations.requests import ask_brokers, ask_controller, retry_while_unavailable, timeout_ms
 from kraft.admin.operations.target import Target
@@ -22,8 +26,12 @@ from kraft.admin.operations.topics.lookup import (
     topic_id_of,
     wait_for_topic,
 )
+from kraft.admin.operations.topics.mirrored import read_only_topics, visible_mirrors
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, by_leader, checked_offsets, list_offsets
+from kraft.admin.operations.visibility import lacks_on_topic
 from kraft.client.cluster import CachedTopic
+
+_POLICY: Final = "cleanup.policy"
 
 
 class TopicDeletionPlan(msgspec.Struct, frozen=True):
@@ -54,13 +62,17 @@ class PartitionTruncation(msgspec.Struct, frozen=True):
 
 
 class TruncationPlan(msgspec.Struct, frozen=True):
-    """The records to delete from a topic. Records that arrive after the preview stay."""
+    """The records to delete from a topic. Records that arrive after the preview stay.
+
+    `time_ms` is the time before which records are deleted, if a time was given.
+    """
 
     name: str
     topic_id: str
     records: int
     partitions: tuple[PartitionTruncation, ...]
     records_at_most: bool = False
+    time_ms: int | None = None
 
 
 async def plan_topic_deletion(target: Target, name: str, *, measured: bool = True) -> TopicDeletionPlan:
@@ -132,6 +144,7 @@ async def plan_truncation(
     topic = await require_topic(target, name)
     refuse_internal(topic)
     keys = select_partitions(topic, partitions)
+    await _require_truncatable(target, name)
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
     wanted = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
     ends = wanted
@@ -151,7 +164,37 @@ async def plan_truncation(
         for key in keys
     )
     records = sum(truncation.new_start_offset - truncation.start_offset for truncation in truncations)
-    return TruncationPlan(name, topic_id_of(topic), records, truncations, is_upper_bound(records))
+    return TruncationPlan(
+        name=name,
+        topic_id=topic_id_of(topic),
+        records=records,
+        partitions=truncations,
+        records_at_most=is_upper_bound(records),
+        time_ms=before_time_ms,
+    )
+
+
+async def _require_truncatable(target: Target, name: str) -> None:
+    """Raise the refusals of DeleteRecords, which has no way to only validate."""
+    await require_deletion_right(target, name)
+    if mirrored := read_only_topics(await visible_mirrors(target)).get(name):
+        advice = shell_safe(t"Truncate it at the source, or run `kraft mirrors promote {mirrored.mirror}`.")
+        raise refusal(ErrorCode.POLICY_VIOLATION, "the topic is mirrored, and read-only", advice)
+    for described in (await topic_values(target, [name], [_POLICY])).resources:
+        policy = described.values().get(_POLICY, "")
+        if "compact" in policy and "delete" not in policy:
+            raise _only_compacted()
+
+
+async def require_deletion_right(target: Target, name: str) -> None:
+    """Raise OperationError if a broker says that the principal lacks DELETE on the topic."""
+    if await lacks_on_topic(target, name, AclOperation.DELETE):
+        raise denial(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "DELETE")
+
+
+def _only_compacted() -> OperationError:
+    advice = "Set cleanup.policy=compact,delete first."
+    return refusal(ErrorCode.POLICY_VIOLATION, "the topic is only compacted", advice)
 
 
 async def apply_truncation(target: Target, plan: TruncationPlan) -> TruncationPlan:
@@ -198,11 +241,7 @@ async def _delete_records(
         partition for response in asked.responses.values() for partition in response.topics[0].partitions
     ):
         if partition.error_code == ErrorCode.POLICY_VIOLATION:
-            failures[partition.partition_index] = refusal(
-                partition.error_code,
-                "the topic is only compacted",
-                "Set cleanup.policy=compact,delete first.",
-            )
+            failures[partition.partition_index] = _only_compacted()
         elif partition.error_code:
             failures[partition.partition_index] = refusal(partition.error_code, needs="DELETE")
     return failures

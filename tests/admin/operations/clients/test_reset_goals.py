@@ -16,7 +16,7 @@ OFFSETS = st.integers(0, 20)
         ("Earliest", ToTime(-2)),
         ("latest", ToTime(-1)),
         ("1700000000", ToOffset(1_700_000_000)),
-        ("@1700000000", ToTime(1_700_000_000)),
+        ("@1700000000", ToTime(1_700_000_000_000)),
         ("-2", ShiftBy(-2)),
         ("+2", ShiftBy(2)),
         ("-2s", ToTime(8000)),

@@ -27,7 +27,10 @@ export function withZone(text) {
  * @param {string} text
  */
 export function asTime(text) {
-  return /^\d+$/.test(text) ? `@${text}${text.length === 10 ? "000" : ""}` : withZone(text);
+  if (/^(\d{10}|\d{13})$/.test(text)) return `@${text}`;
+  if (/^[+-]?\d+$/.test(text))
+    throw new Problem(`"${text}" is not a time`, "Write it like `2h ago`, `14:30` or `2025-01-31 14:30`.");
+  return withZone(text);
 }
 
 /**

@@ -4,7 +4,7 @@
 /** @import { Column } from "../../parts/table.js" */
 import { apiUrl, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
-import { count, plural, zoneName } from "../../core/format.js";
+import { count, moment, plural, zoneName } from "../../core/format.js";
 import { asTime, partitionList } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
 import { field, input, select } from "../../parts/controls.js";
@@ -44,6 +44,7 @@ export function openTruncation({ name }) {
         (truncation) => truncation.new_start_offset !== truncation.start_offset,
       );
       const view = () => [
+        plan.time_ms !== null && h("p", {}, `Up to the first record at or after ${moment(plan.time_ms)}.`),
         figures(["Records", recordCount(plan.records)], ["Partitions", count(truncations.length)]),
         table(truncations, {
           label: "Partitions to truncate",
