@@ -97,7 +97,8 @@ def test_a_kept_directory_becomes_secure_and_stays_secure(tmp_path: Path, monkey
 
     with dev_cluster(*flags, "--secure", temporary=tmp_path):
         as_user("writer", "produce orders milk", status=5)
-        as_user("admin", "users delete admin", status=None)
+        as_user("admin", "acls create --principal reader --operation all --cluster")
+        as_user("reader", "users delete admin")
     with dev_cluster(*flags, "--secure", temporary=tmp_path):
         as_user("writer", "produce orders milk")
         as_user("admin", "users list")

@@ -13,7 +13,8 @@ from cli.terminal.tables import Remark, Styled, Table
 from kraft.admin.operations.access import acls
 from kraft.admin.operations.access.acl_selection import CLUSTER_NAME, Acl, AclSelection
 from kraft.admin.operations.access.explanation import ExplainedAction, explain_access
-from kraft.admin.operations.access.lockout import find_lockout
+from kraft.admin.operations.access.lockout import Lockout, find_lockout
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.safe_text import counted
 
 noun = Noun()
@@ -110,8 +111,7 @@ async def create(
     wanted = AclSelection(
         principals or (), resources, _words(operations), hosts or (), _permission(deny)
     ).expand()
-    if lockout := await find_lockout(session.target, created=wanted):
-        session.warn(lockout.reason)
+    _refuse_lockout(session, await find_lockout(session.target, created=wanted))
     if session.proceeds(f"create {counted(len(wanted), 'ACL')}"):
         await acls.create_acls(session.target, wanted)
         session.done(f"created {counted(len(wanted), 'ACL')}")
@@ -151,8 +151,7 @@ async def delete(
     plan = session.previewed(plan)
     if denials := sum(acl.permission == "deny" for acl in plan):
         session.warn(f"the deletion removes {counted(denials, 'denial')}; --allow deletes only grants")
-    if lockout := await find_lockout(session.target, deleted=plan):
-        session.warn(lockout.reason)
+    _refuse_lockout(session, await find_lockout(session.target, deleted=plan))
     if session.proceeds(f"delete {counted(len(plan), 'ACL')}", Impact.DESTROYS):
         await acls.apply_acl_deletion(session.target, plan)
         session.done(f"deleted {counted(len(plan), 'ACL')}")
@@ -198,6 +197,16 @@ async def explain(
         for action in explanation.actions
     ]
     session.show(explanation, lambda: [Table(header, rows, "no actions")])
+
+
+def _refuse_lockout(session: Invocation, lockout: Lockout | None) -> None:
+    """A lockout that is not certain is only a warning."""
+    if lockout is None:
+        return
+    if lockout.is_certain:
+        advice = "Allow the user `alter` on the cluster first, or log in as another user."
+        raise OperationError(FailureKind.CONFLICT, lockout.reason, advice)
+    session.warn(lockout.reason)
 
 
 def _rule(action: ExplainedAction) -> str:

@@ -62,6 +62,8 @@ async def set_quotas(
     if session.proceeds(f"limit {wanted.entity}"):
         await quotas.set_quotas(session.target, wanted)
         session.done(f"limited {wanted.entity}")
+    else:
+        await quotas.set_quotas(session.target, wanted, validate_only=True)
     verb = "would set" if session.is_preview else "set"
     lines = [
         f"{verb} {key} of {wanted.entity} to {_limit(key, value)}" for key, value in wanted.limits.items()
@@ -99,7 +101,7 @@ async def delete(
 
 
 async def _delete(session: Invocation, holder: QuotaHolder, keys: list[str]) -> None:
-    plan = await quotas.plan_quota_deletion(session.target, holder, keys)
+    plan = session.previewed(await quotas.plan_quota_deletion(session.target, holder, keys), key="limits")
     if session.proceeds(f"delete quotas of {plan.entity}", Impact.DESTROYS):
         await quotas.apply_quota_deletion(session.target, plan)
         session.done(f"deleted quotas of {plan.entity}")

@@ -13,8 +13,7 @@ from cli.frame.patterns import NameKind
 from cli.terminal.streams import Terminal
 from cli.terminal.tables import Remark, Table
 from kraft.admin.operations.access import users
-from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.name_patterns import is_pattern
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.target import Target
 
 noun = Noun()
@@ -81,8 +80,6 @@ async def set_password(
     """
     plan = await users.plan_password(session.target, user, mechanisms or (), iterations)
     lines = [f"set the {credential.mechanism} password of {user}" for credential in plan.changed]
-    if is_pattern(user):
-        session.warn(f"{user!r} is treated as a literal user name, not as a pattern")
     if session.proceeds(f"set the password of {user}"):
         password = _read_password(session.terminal, password_file)
         for credential, line in zip(plan.changed, lines, strict=True):
@@ -101,8 +98,9 @@ async def delete(session: Invocation, user: _UserPattern, mechanisms: _Mechanism
     On kraft-node, the user's connections end, and with the last password so do its delegation tokens.
     """
     plan = await users.plan_user_deletion(session.target, user, mechanisms or ())
-    if user == session.target.user_name:
-        session.warn(f"this command is logged in as {user}, and deletes a password of that user")
+    if session.target.scram_login in [(user, credential.mechanism) for credential in plan]:
+        reason = f"this command is logged in with that password of {user}, and would lock itself out"
+        raise OperationError(FailureKind.CONFLICT, reason, "Log in as another user.")
     if session.proceeds(f"delete user {user}", Impact.DESTROYS):
         for credential in plan:
             await users.delete_credential(session.target, credential)

@@ -9,6 +9,7 @@ from kraft.admin.operations.groups.members import SHARE, GroupMember
 from kraft.admin.operations.groups.reset import ResetPlan
 from kraft.admin.operations.groups.reset_goals import OffsetChange
 from kraft.admin.operations.safe_text import counted
+from kraft.admin.operations.units import format_time
 
 _STATE_STYLES: Final = {"stable": "green", "empty": "dim", "dead": "dim"}
 
@@ -111,7 +112,10 @@ def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
     )
     yield Table(("topic", "partition", "old", "new", "new lag", "effect"), rows)
     outcome = f"{counted(plan.replayed, 'offset')} to read again, {plan.skipped:,} to skip"
-    yield f"{'reset' if executed else 'would reset'} group {plan.group_id}: {outcome}"
+    if unplaced := sum(change.lag for change in plan.changes if change.current is None):
+        outcome += f", {unplaced:,} to read in partitions without an offset"
+    goal = "" if plan.time_ms is None else f" to {format_time(plan.time_ms)}"
+    yield f"{'reset' if executed else 'would reset'} group {plan.group_id}{goal}: {outcome}"
 
 
 def partitions_cell(partitions: Mapping[str, Sequence[int]]) -> Cell:

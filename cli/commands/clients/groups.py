@@ -219,7 +219,7 @@ async def delete(
 
     If any group is unknown or has members, no group is deleted.
     """
-    plan = await removal.plan_group_deletion(session.target, groups)
+    plan = session.previewed(await removal.plan_group_deletion(session.target, groups))
     ids = [group.group_id for group in plan.groups]
     session.warn(*plan.warnings)
     if session.proceeds(f"delete group {', '.join(ids)}", Impact.DESTROYS):
@@ -247,7 +247,7 @@ async def delete_offsets(
     if any(map(is_pattern, topics)):
         read = (await listing.describe_group(session.target, group)).topics
         topics = session.previewed(matching("topic of the group", topics, read))
-    plan = await removal.plan_offset_deletion(session.target, group, topics)
+    plan = session.previewed(await removal.plan_offset_deletion(session.target, group, topics), key="offsets")
     session.warn(*plan.warnings)
     offsets = f"the offsets of group {group} in {', '.join(topics)}"
     if session.proceeds(f"delete {offsets}", Impact.DESTROYS):

@@ -146,6 +146,10 @@ def edited(
             raise invalid(f"the mirror has no pattern {pattern!r}", "See `kraft mirrors describe`.")
     if "" in (added or ()):
         raise invalid("a name is empty", "Give a name, or a pattern like 'orders.*'.")
+    for pattern in added or ():
+        if "," in pattern:
+            advice = "Give each name separately. For a comma in a group's name, write ?."
+            raise invalid(f"{pattern!r} would be a single name", advice)
     return tuple(
         dict.fromkeys((*(pattern for pattern in patterns if pattern not in (removed or ())), *(added or ())))
     )

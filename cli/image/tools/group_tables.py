@@ -85,7 +85,10 @@ async def _offsets(target: Target, group: GroupDetails, *, is_verbose: bool) -> 
             "CLIENT-ID": member and member.client_id,
         }
 
-    by_member = sorted(group.offsets, key=lambda partition: (not partition.member_ids, partition.member_ids))
+    listed = (
+        partition for partition in group.offsets if partition.committed is not None or partition.member_ids
+    )
+    by_member = sorted(listed, key=lambda partition: (not partition.member_ids, partition.member_ids))
     return _tight_table([row(partition) for partition in by_member])
 
 

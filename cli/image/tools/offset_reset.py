@@ -15,7 +15,7 @@ from cli.image.tools.frame import ToolParser
 from cli.image.tools.java_text import table
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.groups.listing import find_group
-from kraft.admin.operations.groups.reset import ResetPlan, apply_reset, plan_reset
+from kraft.admin.operations.groups.reset import ResetPlan, apply_reset, plan_reset, saved_offsets
 from kraft.admin.operations.groups.reset_goals import ResetGoal, ShiftBy, ToOffset, ToSaved, ToTime
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST
@@ -88,9 +88,13 @@ async def _plan(target: Target, name: str, options: argparse.Namespace) -> Reset
         if not goal.offsets:
             print(f"\nError: No reset plan for group {name} found.")
         return await plan_reset(target, name, goal) if goal.offsets else None
-    if options.all_topics and not (group and group.offsets):
-        return None
-    plan = await plan_reset(target, name, goal, options.topic)
+    chosen = options.topic
+    if options.all_topics:  # Kafka's tool takes only the partitions that have an offset
+        committed = saved_offsets(group).offsets if group else {}
+        chosen = [f"{topic}:{partition}" for topic, partition in committed]
+        if not chosen:
+            return None
+    plan = await plan_reset(target, name, goal, chosen)
     if options.to_current:  # a partition without an offset goes to its end
         kept = {
             (change.topic, change.partition): change.new if change.current is None else change.current

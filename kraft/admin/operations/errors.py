@@ -96,6 +96,12 @@ def invalid(reason: str, next_step: str = "", code: ErrorCode | None = None) -> 
     return OperationError(FailureKind.INVALID, reason, next_step, code)
 
 
+def stale_plan(subject: str) -> OperationError:
+    """The error for a plan that would overwrite or delete a value which nobody has seen in the preview."""
+    reason = f"{subject} has changed since the preview"
+    return OperationError(FailureKind.CONFLICT, reason, "Make a new preview.")
+
+
 def unusable(what: str, error: Exception, advice: str) -> OperationError:
     """The error for a schema that does not load. A missing library has its own advice."""
     return invalid(f"cannot use {what}: {error}", "" if isinstance(error.__cause__, ImportError) else advice)

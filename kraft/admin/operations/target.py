@@ -107,6 +107,11 @@ class Target:
         in_jaas = re.search(r'username\s*=\s*"(.*?)"', settings.get("sasl_jaas_config", ""))
         return settings.get("sasl_username") or (in_jaas[1] if in_jaas else None)
 
+    @property
+    def scram_login(self) -> tuple[str | None, str]:
+        """The user and the mechanism of the login. They name a credential only if the mechanism is SCRAM."""
+        return self.user_name, self._runtime.settings.get("sasl_mechanism", "").upper()
+
     def require_unlocked(self) -> None:
         """Raise OperationError if the target `is_locked`. Only a bug attempts a change then."""
         if self.is_locked:

@@ -191,11 +191,11 @@ def test_nobody_locks_themselves_out_unawares(offline_cli, secured, saved, name)
         assert lost in offline_cli("apply - --prune", *own, input="acls: []", status=1).stderr
         narrower = f"acls: [{{principal: {name}, cluster: true, operations: alter}}]"
         assert lost not in offline_cli("apply - --prune", *own, input=narrower).stderr
-        assert lost in offline_cli(f"acls delete --principal {name}", *own).stderr
-        denial = f"acls create --principal {name} --operation alter --cluster --deny --dry-run"
-        assert lost in offline_cli(denial, *own).stderr
-        assert "is logged in" in offline_cli(f"users delete {name}* --dry-run", *own).stderr
-        assert "not as a pattern" in offline_cli(f"users set {name}* --dry-run", *own).stderr
+        assert lost in offline_cli(f"acls delete --principal {name} --execute", *own, status=1).stderr
+        denial = f"acls create --principal {name} --operation alter --cluster --deny"
+        assert lost in offline_cli(denial, *own, status=1).stderr
+        assert "is logged in" in offline_cli(f"users delete {name}*", *own, status=1).stderr
+        assert "not a pattern" in offline_cli(f"users set {name}*", *own, status=2).stderr
     finally:
         offline_cli(f"acls delete --principal {name} --execute", *admin)
         offline_cli(f"users delete {name}", *admin)

@@ -10,6 +10,7 @@ from kafkawire.private.clients import UnsupportedClient
 from kafkawire.private.disks import DamagedLog, DamagedRange, ReplicaDamage, ReplicaName, TruncatedLog
 from kafkawire.private.load import BrokerLoad, LoopLoad
 from kraft.admin.console.api.advice import without_flags
+from kraft.admin.operations.access.acl_selection import Acl
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.diagnosis import CONSEQUENCES
 from kraft.admin.operations.cluster.features import feature_list
@@ -138,6 +139,14 @@ CASES = [
     ("warning clock-skew", evidence(clock_skew_ms=-60_000)),
     ("warning certificate-expires", evidence(certificates=[BrokerCertificate(1, "CN=b1", 29 * 86_400_000)])),
     ("warning no-authorizer", evidence(authorizers={1: True, 2: False})),
+    (
+        "warning acl-never-matches",
+        evidence(acls=[Acl("User:a", "topic", "*", "prefixed", "deny", "read", "*")]),
+    ),
+    (
+        "note acl-never-matches",
+        evidence(acls=[Acl("User:a", "group", "a,b", "literal", "allow", "read", "*")]),
+    ),
     ("note future-timestamps", evidence(future_topics=["orders"])),
     ("critical offline", evidence(survey(topics=orders(leader=-1, isr=(1,))))),
     ("critical under-min-isr", evidence(survey(topics=orders(isr=(1,)), min_isr={"orders": 2}))),

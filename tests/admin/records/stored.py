@@ -108,7 +108,7 @@ async def unread_keys(target, group: str, topic: str) -> list[bytes]:
     return [
         record.key
         for each in offsets
-        if each.topic == topic
+        if each.topic == topic and each.committed is not None
         for record in records[each.partition]
         if record.offset >= each.committed
     ]

@@ -71,7 +71,8 @@ def test_a_reset_restores_users_acls_and_quotas(kafka: Cluster) -> None:
     cli("acls create --deny --principal User:* --operation all --topic *", *admin)
     cli("acls delete --principal User:reader --execute", *admin)
     cli("quotas set --user writer producer_byte_rate=1", *admin)
-    cli("users delete admin", *admin, status=None)
+    cli("acls create --principal User:reader --operation all --cluster", *admin)
+    cli("users delete admin", "--command-config", kafka.client_file("reader"))
     kafka.reset()
     assert state() == before
     cli("produce", kafka.topic(), "tea", "--command-config", kafka.client_file("writer"))

@@ -1,6 +1,5 @@
 """ACLs in Kafka's words, and the selection that creates or finds them."""
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -8,8 +7,14 @@ import msgspec
 
 from kafkawire.access.acls import CLUSTER_NAME as CLUSTER_NAME  # noqa: PLC0414 - callers name it with the selection
 from kafkawire.access.acls import AclOperation
-from kafkawire.access.hosts import java_address, network_of
+from kafkawire.access.hosts import java_address
 from kafkawire.authorized_operations import ON_CLUSTER, ON_GROUP, ON_TOPIC
+from kraft.admin.operations.access.misread_names import (
+    Misreading,
+    misread_host,
+    misread_principal,
+    misread_resource,
+)
 from kraft.admin.operations.errors import invalid, suggestion
 
 RESOURCE_TYPES: Final = {
@@ -54,6 +59,14 @@ class Acl(msgspec.Struct, frozen=True, order=True):
             return self.resource_type == resource_type and name.startswith(self.resource_name)
         return self.resource_type == resource_type and self.resource_name in (name, "*")
 
+    def misreading(self) -> Misreading | None:
+        """The first name that reads like a list, a pattern or another name, but is compared literally."""
+        return (
+            misread_host(self.host)
+            or misread_principal(self.principal)
+            or misread_resource(self.resource_type, self.resource_name, is_prefix=self.pattern == "prefixed")
+        )
+
 
 class AclSelection(msgspec.Struct, frozen=True):
     """Selects every combination of its parts. In a search, an empty part matches all ACLs.
@@ -83,7 +96,6 @@ class AclSelection(msgspec.Struct, frozen=True):
             raise invalid("an ACL needs a principal, an operation and a resource", advice)
         for resource_type, _ in self.resources:
             self._check_operations(resource_type)
-        self._check_names()
         acls = {
             Acl(_principal(principal), kind, *_pattern(name), self.permission or "allow", operation, host)
             for principal in self.principals
@@ -91,7 +103,10 @@ class AclSelection(msgspec.Struct, frozen=True):
             for operation in self._operations_on(kind)
             for host in self._stored_hosts() or ("*",)
         }
-        return tuple(sorted(acls))
+        ordered = tuple(sorted(acls))
+        for misreading in filter(None, map(Acl.misreading, ordered)):
+            raise invalid(*misreading)
+        return ordered
 
     def matches(self, acl: Acl) -> bool:
         """Whether the ACL has exactly a selected principal and a selected resource."""
@@ -124,31 +139,6 @@ class AclSelection(msgspec.Struct, frozen=True):
 
     def _stored_hosts(self) -> list[str]:
         return [java_address(host) or host for host in self.hosts]
-
-    def _check_names(self) -> None:
-        """Refuse names that can never match.
-
-        Brokers compare names literally, and would store a useless denial.
-        """
-        for host in self.hosts:
-            if host != "*" and not java_address(host) and not network_of(host):
-                raise invalid(
-                    f"{host!r} is not an IP address",
-                    "Pass an address, or a network like 10.0.0.0/8; ACLs cannot match host names.",
-                )
-        for kind, _, name in (_principal(principal).partition(":") for principal in self.principals):
-            if kind != "User" and kind.lower() == "user":
-                raise invalid(f"{kind!r} is not a valid principal type", f"Write User:{name}.")
-            if "," in name and "=" not in name:  # the name in a certificate has both
-                raise invalid(f"Kafka treats {name!r} as a single name", "Repeat --principal.")
-            if name != "*" and name.endswith("*"):
-                raise invalid(
-                    f"Kafka does not support prefix patterns for principals, such as {name!r}",
-                    "Repeat --principal.",
-                )
-        for kind, name in self.resources:
-            if kind == "topic" and not re.fullmatch(r"[A-Za-z0-9._-]*\*?", name):
-                raise invalid(f"no topic can match {name!r}", "Repeat --topic, and use * only at the end.")
 
     def _check_operations(self, resource_type: str) -> None:
         """Refuse operations that a resource does not have. Brokers would store the useless ACL."""

@@ -13,7 +13,8 @@ from kafkawire.protocol.configs.describe_client_quotas import (
     DescribeClientQuotasRequest,
     DescribeClientQuotasResponse,
 )
-from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, suggestion
+from kraft.admin.operations.access.misread_names import misread_user
+from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, stale_plan, suggestion
 from kraft.admin.operations.name_patterns import is_pattern, matches
 from kraft.admin.operations.requests import ask_any, ask_controller, wait_until_visible
 from kraft.admin.operations.target import Target
@@ -87,9 +88,9 @@ async def list_quotas(target: Target, matching: QuotaHolder | None = None) -> tu
     )
 
 
-async def set_quotas(target: Target, quotas: ClientQuotas) -> None:
+async def set_quotas(target: Target, quotas: ClientQuotas, *, validate_only: bool = False) -> None:
     """Set limits. The entity keeps its other limits."""
-    await _alter(target, quotas.entity, quotas.limits)
+    await _alter(target, quotas.entity, quotas.limits, validate_only=validate_only)
 
 
 async def matching_holders(target: Target, given: QuotaHolder) -> list[QuotaHolder]:
@@ -125,7 +126,11 @@ async def plan_quota_deletion(target: Target, entity: QuotaHolder, keys: Sequenc
 
 
 async def apply_quota_deletion(target: Target, plan: ClientQuotas) -> None:
-    """Delete the limits."""
+    """Delete the limits, unless one has changed since the preview."""
+    holders = {quotas.entity: quotas.limits for quotas in await list_quotas(target, plan.entity)}
+    for key, limit in holders.get(plan.entity, {}).items():
+        if plan.limits.get(key, limit) != limit:
+            raise stale_plan(f"{key} of {plan.entity}")
     await _alter(target, plan.entity, dict.fromkeys(plan.limits))
 
 
@@ -143,11 +148,19 @@ def _check_names(entity: QuotaHolder) -> None:
         raise invalid(
             "a quota names a user without a type", f"Pass --user {entity.user.removeprefix('User:')}."
         )
-    if any(name.endswith("*") for name in entity.names.values()):
+    if misreading := misread_user(entity.user or "", "Give each user a quota of its own."):
+        raise invalid(*misreading)
+    if "," in (entity.client_id or ""):
+        raise invalid(
+            f"Kafka treats {entity.client_id!r} as a single name", "Give each client id its own quota."
+        )
+    if any("*" in name and "=" not in name for name in entity.names.values()):  # as `CN=*.example.org` has
         raise invalid("quotas do not support wildcards", f"Give a whole name, or '{DEFAULT_NAME}'.")
 
 
-async def _alter(target: Target, entity: QuotaHolder, changes: Mapping[str, float | None]) -> None:
+async def _alter(
+    target: Target, entity: QuotaHolder, changes: Mapping[str, float | None], *, validate_only: bool = False
+) -> None:
     entry = AlterClientQuotasRequest.EntryData
     parts = [
         entry.EntityData(kind, None if name == DEFAULT_NAME else name) for kind, name in entity.names.items()
@@ -156,12 +169,14 @@ async def _alter(target: Target, entity: QuotaHolder, changes: Mapping[str, floa
     response = await ask_controller(
         target,
         ApiKey.ALTER_CLIENT_QUOTAS,
-        AlterClientQuotasRequest([entry(parts, operations)]),
+        AlterClientQuotasRequest([entry(parts, operations)], validate_only),
         AlterClientQuotasResponse,
         codes=lambda got: (result.error_code for result in got.entries),
     )
     for result in response.entries:
         check(result.error_code, result.error_message, needs="ALTER_CONFIGS")
+    if validate_only:
+        return
 
     def shows(described: DescribeClientQuotasResponse) -> bool:
         limits = _limits_by_entity(described).get(entity, {})

@@ -16,7 +16,9 @@ from kafkawire.protocol.security.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
+from kraft.admin.operations.access.misread_names import misread_user
 from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, not_found
+from kraft.admin.operations.name_patterns import is_pattern
 from kraft.admin.operations.requests import ask_any, ask_controller, wait_until_visible
 from kraft.admin.operations.target import Target
 
@@ -76,11 +78,20 @@ async def plan_password(
         for credential in await list_credentials(target)
         if credential.user == user
     }
+    if not existing:
+        _check_new_name(user)
     chosen = parse_mechanisms(mechanisms) or list(existing) or [DEFAULT_MECHANISM]
     return PasswordPlan(
         tuple(UserCredential(user, name, iterations or existing.get(name, ITERATIONS[0])) for name in chosen),
         tuple(UserCredential(user, name, count) for name, count in existing.items() if name not in chosen),
     )
+
+
+def _check_new_name(user: str) -> None:
+    if is_pattern(user):
+        raise invalid(f"{user!r} would be a literal user name, not a pattern", "Name one user.")
+    if misreading := misread_user(user, "Name one user."):
+        raise invalid(*misreading)
 
 
 async def set_credential(target: Target, credential: UserCredential, password: str) -> None:

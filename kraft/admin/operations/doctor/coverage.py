@@ -31,6 +31,7 @@ class Source(Enum):
     TIMESTAMPS = auto()
     CERTIFICATES = auto()
     AUTHORIZERS = auto()
+    ACLS = auto()
     CLIENTS = auto()
     LOAD = auto()
     MOVES = auto()

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from kafkawire.private.backups import BackupStatus
 from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.load import BrokerLoad
-from kraft.admin.operations.access.acls import has_authorizer
+from kraft.admin.operations.access.acl_selection import Acl
+from kraft.admin.operations.access.acls import has_authorizer, list_acls
 from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.certificates import read_certificate
@@ -25,6 +26,7 @@ from kraft.admin.operations.cluster.survey import Survey, Unknown, take_survey
 from kraft.admin.operations.configs.reading import KEEPS_TASKS, topic_values
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.doctor import (
+    access_rules,
     backup_rules,
     client_rules,
     damage_rules,
@@ -37,9 +39,11 @@ from kraft.admin.operations.doctor import (
 )
 from kraft.admin.operations.doctor.coverage import UNKNOWN_AGES, UNKNOWN_REPLICAS, Coverage, Source
 from kraft.admin.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.groups.listing import GroupList, list_groups
 from kraft.admin.operations.groups.members import SHARE, Roster, fetch_rosters
 from kraft.admin.operations.groups.observation import observe_groups
+from kraft.admin.operations.groups.progress import without_assumed_lag
 from kraft.admin.operations.groups.stalls import StallTracker
 from kraft.admin.operations.iceberg.connector_settings import check_connectors
 from kraft.admin.operations.iceberg.tables import visible_tables
@@ -84,6 +88,7 @@ RULES: Final = {
     "clocks": _check(node_rules.clocks, Source.QUORUM, Source.TOPICS, Source.TIMESTAMPS),
     "certificates": _check(node_rules.certificates, Source.CERTIFICATES),
     "authorizers": _check(node_rules.authorizers, Source.AUTHORIZERS),
+    "ACLs": _check(access_rules.misread_acls, Source.ACLS),
     "load": _check(load_rules.broker_load, Source.LOAD),
     "damaged logs": _check(damage_rules.damaged_replicas, Source.DISKS),
     "truncated records": _check(damage_rules.truncated_records, Source.DISKS),
@@ -186,6 +191,7 @@ async def examine_cluster(
 def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:
     """The findings by severity. Within a severity, causes come before consequences."""
     evidence = mirror_rules.without_copied_readers(evidence)
+    evidence = replace(evidence, groups=list(map(without_assumed_lag, evidence.groups)))
     found = (finding for check in RULES.values() for finding in check.rule(evidence))
     return tuple(sorted(found, key=lambda finding: get_args(Severity).index(finding.severity)))
 
@@ -284,12 +290,16 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
     coverage.note(Source.MIRRORS, mirrors.gaps)
     iceberg = await attempt(Source.ICEBERG, lambda: visible_tables(target, min(reachable, default=None)))
     coverage.note(Source.ICEBERG, iceberg.gaps if iceberg else ())
-    if HIDDEN_QUORUM in coverage.gaps:  # the same permission hides these two without an error
-        coverage.skip(Source.BACKUP, Source.MIRRORS)
+    acls = None
+    if HIDDEN_QUORUM in coverage.gaps:  # the same permission hides these three
+        coverage.skip(Source.BACKUP, Source.MIRRORS, Source.ACLS)
+    else:
+        acls = await attempt(Source.ACLS, lambda: _acls(target))
     return replace(
         evidence,
         certificates=[certificate for certificate in presented if certificate is not None],
         authorizers=authorizers,
+        acls=acls or (),
         loads=loads,
         unsupported_clients=[
             client for broker_clients in clients.responses.values() for client in broker_clients
@@ -305,6 +315,15 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
             [table.topic for table in (iceberg.tables if iceberg else ()) if table.is_captured],
         ),
     )
+
+
+async def _acls(target: Target) -> tuple[Acl, ...]:
+    try:
+        return await list_acls(target)
+    except OperationError as error:
+        if error.kind is FailureKind.UNSUPPORTED:  # without an authorizer, there are no ACLs
+            return ()
+        raise
 
 
 async def _loads(target: Target, brokers: list[int], coverage: Coverage) -> dict[int, BrokerLoad]:
@@ -356,7 +375,7 @@ async def _observed_groups(
         for group in groups
         if group.type != SHARE
         for partition in group.offsets
-        if partition.member_ids
+        if partition.member_ids and not partition.has_assumed_lag
     )
     if any((partition.lag or 0) > 1 and partition.lag_ms is None for partition in owned):
         coverage.note(Source.AGES, [UNKNOWN_AGES])

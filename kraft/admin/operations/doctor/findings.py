@@ -10,6 +10,7 @@ from kafkawire.private.clients import UnsupportedClient
 from kafkawire.private.disks import WaitingPartition
 from kafkawire.private.load import BrokerLoad
 from kafkawire.private.mirrors import MirrorState
+from kraft.admin.operations.access.acl_selection import Acl
 from kraft.admin.operations.cluster.certificates import BrokerCertificate
 from kraft.admin.operations.cluster.features import FeatureList
 from kraft.admin.operations.cluster.log_dirs import BrokerDirectory
@@ -102,6 +103,7 @@ class Evidence(msgspec.Struct, frozen=True):
     damage: Sequence[PartitionDamage] = ()
     """The comparison of the replicas, for the partitions with damage in `directories`."""
     waiting_for_disks: Sequence[WaitingPartition] = ()
+    acls: Sequence[Acl] = ()
 
     @property
     def mirrored_topics(self) -> set[str]:

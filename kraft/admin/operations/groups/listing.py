@@ -33,6 +33,10 @@ __all__ = [
 ]
 
 _NO_OFFSET: Final = StoredOffset(None)
+MAX_UNCOMMITTED: Final = 100_000
+"""The partitions without an offset that one listing adds to its groups. A group for each partition of a large
+topic would otherwise cost the square of their number."""
+_TOO_MANY_UNCOMMITTED: Final = "the lag of some groups leaves out their partitions without an offset"
 
 
 class GroupList(msgspec.Struct, frozen=True):
@@ -138,6 +142,8 @@ async def _with_details(
     partitions = {key for offsets in stored.values.values() for key in offsets}
     partitions.update(key for roster in rosters.values.values() for key in _owners(roster))
     topics = topics or await fetch_topics(target, (name for name, _ in partitions))
+    groups, uncommitted = _find_uncommitted(groups, stored.values, topics)
+    partitions.update(*uncommitted.values())
     ends = await _log_ends(target, topics, partitions)  # after the offsets, so no commit is beyond its end
     if starts is None:
         used = [key for key, end in ends.offsets.items() if end > 0]
@@ -153,8 +159,36 @@ async def _with_details(
         )
         roster = rosters.values.get(name) or Roster(group.state)
         offsets = stored.values.get(name, {})
-        detailed.append(_combine(replace(group, gaps=gaps), roster, offsets, starts, ends))
+        for key in uncommitted.get(name, ()):
+            if key not in starts or starts[key] != ends.offsets.get(key):  # an empty log has nothing to show
+                offsets[key] = _NO_OFFSET
+        detailed.append(_combine(replace(group, gaps=group.gaps + gaps), roster, offsets, starts, ends))
     return detailed
+
+
+def _find_uncommitted(
+    groups: Sequence[GroupDetails], stored: Mapping[str, StoredOffsets], topics: Sequence[CachedTopic]
+) -> tuple[list[GroupDetails], dict[str, list[PartitionKey]]]:
+    """The partitions without an offset in the topics in which each consumer group has offsets.
+
+    Also returns the groups, of which those beyond MAX_UNCOMMITTED have a gap.
+    """
+    counts = {topic.name: len(topic.partitions) for topic in topics}
+    room = MAX_UNCOMMITTED
+    marked = []
+    uncommitted = {}
+    for group in groups:
+        offsets = {} if group.type == SHARE else stored.get(group.group_id, {})
+        read = {name: counts.get(name, 0) for name, _ in offsets}
+        missing = sum(read.values()) - len(offsets)
+        if missing > room:
+            marked.append(replace(group, gaps=(_TOO_MANY_UNCOMMITTED,)))
+            continue
+        keys = ((name, index) for name, count in read.items() for index in range(count))
+        uncommitted[group.group_id] = [key for key in keys if key not in offsets]
+        room -= len(uncommitted[group.group_id])
+        marked.append(group)
+    return marked, uncommitted
 
 
 async def _log_ends(
@@ -192,6 +226,8 @@ def _combine(
         if group.type == SHARE:  # Kafka's start offset may trail the acknowledgements
             lag = partition.lag if lag is None and tasks is None else lag
             partition = replace(partition, lag=lag, lag_ms=0 if lag == 0 else lag_ms, deleted=0, tasks=tasks)
+        elif committed is None and key in stored and end is not None and key in starts:
+            partition = replace(partition, lag=max(0, end - starts[key]))
         if key in ends.failures:
             gaps.append(ends.failures[key].reason)
         elif tasks is not None and tasks.in_flight is None:

@@ -17,6 +17,7 @@ class PartitionLag(msgspec.Struct, frozen=True):
     `beyond_end` is the distance of an offset that the log has not reached. `markers` counts the unread
     offsets if they hold only transaction markers and aborted records; the lag is then 0.
     `lag_ms` is the age of the oldest unread record. `note` has the marks in words.
+    Without a `committed` offset, the lag is the whole log, if the group has committed elsewhere in the topic.
     Only a share group of kraft-node has `tasks`.
     """
 
@@ -38,7 +39,14 @@ class PartitionLag(msgspec.Struct, frozen=True):
     @property
     def position(self) -> int:
         """The first unread offset that the log still has."""
-        return (self.committed or 0) + self.deleted
+        if self.committed is None:
+            return self.start or 0
+        return self.committed + self.deleted
+
+    @property
+    def has_assumed_lag(self) -> bool:
+        """Whether the lag assumes that a consumer without an offset starts at the beginning."""
+        return self.committed is None and bool(self.lag) and self.tasks is None
 
 
 class GroupDetails(msgspec.Struct, frozen=True):
@@ -100,8 +108,10 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     stuck = sum(partition.stuck for partition in offsets)
     beyond = sum(partition.beyond_end > 0 for partition in offsets)
     deleted = sum(partition.deleted for partition in offsets)
+    uncommitted = sum(partition.has_assumed_lag for partition in offsets)
     notes = {
         f"{counted(stuck, 'partition')} stuck": stuck,
+        f"no offset in {counted(uncommitted, 'partition')}": uncommitted,
         f"{deleted:,} deleted unread": deleted,
         f"{counted(beyond, 'offset')} beyond the end": beyond,
     }
@@ -130,16 +140,24 @@ def _lacks_lag(partition: PartitionLag) -> bool:
     return partition.end is None or (partition.tasks is not None and partition.lag is None)
 
 
+def without_assumed_lag(group: GroupDetails) -> GroupDetails:
+    """The group with only the lag that its offsets prove."""
+    proven = [partition for partition in group.offsets if not partition.has_assumed_lag]
+    return group if len(proven) == len(group.offsets) else with_offsets(group, proven)
+
+
 def within_topic(group: GroupDetails, topic: str) -> GroupDetails:
     """The group with the partitions and totals of one topic."""
     return with_offsets(group, (partition for partition in group.offsets if partition.topic == topic))
 
 
 def _with_note(partition: PartitionLag) -> PartitionLag:
-    if not (partition.stuck or partition.deleted or partition.beyond_end or partition.markers):
+    is_unusual = partition.stuck or partition.deleted or partition.beyond_end or partition.markers
+    if not (is_unusual or partition.has_assumed_lag):
         return partition
     notes = {
         "stuck": partition.stuck,
+        "no offset": partition.has_assumed_lag,
         f"{partition.deleted:,} deleted unread": partition.deleted,
         f"{partition.beyond_end:,} beyond the end": partition.beyond_end,
         "only markers left": partition.markers,

@@ -20,6 +20,7 @@ from kraft.admin.operations.groups.listing import (
 )
 from kraft.admin.operations.groups.members import CLASSIC, CONSUMER, SHARE, GroupMember
 from kraft.admin.operations.groups.offsets import delete_offsets, delete_share_offsets
+from kraft.admin.operations.groups.progress import without_assumed_lag
 from kraft.admin.operations.groups.reruns import deletion_warnings
 from kraft.admin.operations.name_patterns import matching
 from kraft.admin.operations.target import Target
@@ -75,11 +76,9 @@ async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
 
     The error for a refused group counts the groups that were deleted.
     """
-    shown = {group.group_id: _commits(group) for group in plan.groups}
+    shown = {group.group_id: group.offsets for group in plan.groups}
     for group in (await list_groups(target, where=lambda group: group.group_id in shown)).groups:
-        if not _commits(group) <= shown[group.group_id]:
-            reason = f"group {group.group_id!r} has committed offsets since the preview"
-            raise OperationError(FailureKind.CONFLICT, reason, "Nothing was deleted. Make a new preview.")
+        _refuse_new_commits(group.group_id, shown[group.group_id], group.offsets)
     ids = list(shown)
     results = await Coordinators(target, CoordinatorType.GROUP).ask(ids, _DELETE)
     for name, error in results.failures.items():
@@ -87,10 +86,18 @@ async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
         raise OperationError(error.kind, reason, error.next_step, error.code)
 
 
-def _commits(group: GroupDetails) -> set[tuple[str, int, int]]:
+def _refuse_new_commits(
+    group_id: str, shown: Sequence[PartitionLag], present: Sequence[PartitionLag]
+) -> None:
+    if not _commits(present) <= _commits(shown):
+        reason = f"group {group_id!r} has committed offsets since the preview"
+        raise OperationError(FailureKind.CONFLICT, reason, "Nothing was deleted. Make a new preview.")
+
+
+def _commits(offsets: Sequence[PartitionLag]) -> set[tuple[str, int, int]]:
     return {
         (partition.topic, partition.partition, at)
-        for partition in group.offsets
+        for partition in offsets
         if (at := partition.committed) is not None
     }
 
@@ -102,18 +109,23 @@ async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[s
         if topic not in group.topics:
             reason = f"group {group_id!r} has no offsets in topic {topic!r}"
             raise OperationError(FailureKind.NOT_FOUND, reason, suggestion(topic, group.topics) or _SEE_GROUP)
-    offsets = tuple(partition for partition in group.offsets if partition.topic in topics)
+    offsets = tuple(
+        partition for partition in without_assumed_lag(group).offsets if partition.topic in topics
+    )
     if any(partition.member_ids for partition in offsets):
         require_inactive(group)
     return OffsetDeletionPlan(group_id, group.type, offsets, deletion_warnings(group, topics))
 
 
 async def apply_offset_deletion(target: Target, plan: OffsetDeletionPlan) -> None:
-    """Delete the offsets. The group keeps its offsets in other topics."""
+    """Delete the offsets, unless the group has committed in their topics since the preview."""
+    topics = {partition.topic for partition in plan.offsets}
+    group = await describe_group(target, plan.group_id)
+    _refuse_new_commits(
+        plan.group_id, plan.offsets, [partition for partition in group.offsets if partition.topic in topics]
+    )
     if plan.type == SHARE:
-        await delete_share_offsets(
-            target, plan.group_id, sorted({partition.topic for partition in plan.offsets})
-        )
+        await delete_share_offsets(target, plan.group_id, sorted(topics))
     else:
         await delete_offsets(
             target, plan.group_id, [(partition.topic, partition.partition) for partition in plan.offsets]

@@ -1,7 +1,7 @@
 """Resets the offsets of a group: previews a plan, then applies exactly that plan."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -13,6 +13,7 @@ from kraft.admin.operations.groups.reruns import reset_warnings
 from kraft.admin.operations.groups.reset_goals import (
     OffsetChange,
     ResetGoal,
+    ShiftBy,
     ToSaved,
     ToTime,
     move_offset,
@@ -28,6 +29,7 @@ class ResetPlan(msgspec.Struct, frozen=True):
     """The preview of a reset. `replayed` and `skipped` count offsets; `warnings` are sentences.
 
     The plan cannot be applied while the group is `active`. `topic_ids` reveal a recreated topic.
+    `time_ms` is the goal, if that is a time.
     """
 
     group_id: str
@@ -37,11 +39,13 @@ class ResetPlan(msgspec.Struct, frozen=True):
     skipped: int
     warnings: tuple[str, ...]
     topic_ids: dict[str, str]
+    time_ms: int | None = None
 
 
 async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Sequence[str] = ()) -> ResetPlan:
-    """Plan a reset in `topics`, each like `orders` or `orders:0,2`; by default in the group's partitions.
+    """Plan a reset in `topics`, each like `orders` or `orders:0,2`; by default in the group's topics.
 
+    The default includes the partitions without an offset, which consumers would read from either end.
     With `topics` or saved offsets, the group need not exist yet.
     """
     if not group_id:
@@ -51,11 +55,11 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     current = _current_offsets(group)
     if topics:
         described, partitions = await named_partitions(target, topics)
-        chosen: Collection[PartitionKey] = partitions
+    elif isinstance(goal, ToSaved):
+        described, partitions = await _saved_partitions(target, goal)
     else:
-        chosen = goal.offsets if isinstance(goal, ToSaved) else current
-        described = await fetch_topics(target, (name for name, _ in chosen))
-        partitions = [key for topic in described for key in select_partitions(topic) if key in chosen]
+        described = await fetch_topics(target, (name for name, _ in current))
+        partitions = [key for topic in described for key in select_partitions(topic)]
 
     async def offsets_at(timestamp: int) -> dict[PartitionKey, int]:
         return await checked_offsets(target, described, timestamp, partitions)
@@ -64,6 +68,9 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     starts = await offsets_at(EARLIEST)
     ends = await offsets_at(LATEST)
     refuse_unix_time(goal, max(ends.values(), default=0))
+    if isinstance(goal, ShiftBy):
+        _require_offsets(current, [key for key in partitions if starts[key] < ends[key]])
+        partitions = [key for key in partitions if current.get(key) is not None]
     changes = tuple(
         change
         for key in partitions
@@ -77,9 +84,29 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         changes=changes,
         replayed=sum(max(0, -planned.distance) for planned in changes),
         skipped=sum(max(0, planned.distance) for planned in changes),
-        warnings=_warnings(group, changes, len(chosen)),
+        warnings=_warnings(group, changes, len(partitions)),
         topic_ids=_topic_ids(described),
+        time_ms=goal.timestamp if isinstance(goal, ToTime) and goal.timestamp >= 0 else None,
     )
+
+
+async def _saved_partitions(target: Target, goal: ToSaved) -> tuple[list[CachedTopic], list[PartitionKey]]:
+    """The topics and partitions of saved offsets. Raises OperationError if one of them is missing."""
+    described = await fetch_topics(target, (name for name, _ in goal.offsets))
+    existing = {key for topic in described for key in select_partitions(topic)}
+    for name, index in sorted(goal.offsets.keys() - existing):
+        reason = f"the offsets include {name}-{index}, which does not exist"
+        raise OperationError(FailureKind.NOT_FOUND, reason, "Name the topics to reset.")
+    return described, sorted(goal.offsets)
+
+
+def _require_offsets(current: Mapping[PartitionKey, int | None], partitions: Sequence[PartitionKey]) -> None:
+    for name, index in partitions:
+        if current.get((name, index)) is None:
+            raise invalid(
+                f"the group has no offset to shift in {name}-{index}",
+                "Name the partitions to shift, or reset to an offset or a time.",
+            )
 
 
 async def apply_reset(target: Target, plan: ResetPlan) -> ResetPlan:
@@ -149,6 +176,6 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
         )
     if left_out := chosen - len(changes):
         warnings.append(
-            f"The reset leaves out {left_out} of {chosen} partitions, which have no offset or do not exist."
+            f"The reset leaves out {left_out} of {chosen} partitions, which have no saved offset."
         )
     return tuple(warnings)

@@ -24,7 +24,8 @@ def may_be_stuck(group: GroupDetails, partition: PartitionLag, waited_ms: int, l
     """Whether the partition is stuck, provided that its offset stands still."""
     least = 2 if partition.lag_ms is None else 1  # a single offset that was not read may be a marker
     is_exact = group.type != SHARE or partition.tasks is not None  # Kafka's start offset may trail
-    is_owed = is_exact and bool(partition.member_ids) and (partition.lag or 0) >= least
+    is_read = bool(partition.member_ids) and not partition.has_assumed_lag
+    is_owed = is_exact and is_read and (partition.lag or 0) >= least
     return is_owed and waited_ms >= limit_ms
 
 

@@ -6,6 +6,7 @@ from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.groups.reset import apply_reset, plan_reset
 from kraft.admin.operations.groups.reset_goals import ToOffset
+from kraft.admin.operations.units import format_time
 from tests.admin.commands.clients.scenes import FIRST_TIME, join_classic
 
 
@@ -52,10 +53,33 @@ def test_offsets_come_back_from_a_file_and_go_to_another_group(cli, topic, group
     assert committed(cli, topic) == [4, 7]
 
 
-def test_a_shift_leaves_out_partitions_without_an_offset(cli, topic):
+def test_a_shift_needs_an_offset_in_each_partition_with_records(cli, topic):
     cli(f"groups reset {topic} --topic {topic}:0 --to 1 --execute")
-    assert "1 of 2" in cli(f"groups reset {topic} --topic {topic} --shift-by 2 --execute").stderr
-    assert committed(cli, topic) == [3]
+    refusal = cli(f"groups reset {topic} --shift-by 2 --execute", status=2).stderr
+    assert f"no offset to shift in {topic}-1" in refusal
+    cli(f"groups reset {topic} --topic {topic}:0 --shift-by 2 --execute")
+    assert committed(cli, topic) == [3, None]
+
+
+def test_lag_and_reset_cover_the_partitions_without_an_offset(cli, topic):
+    cli(f"groups reset {topic} --topic {topic}:0 --to 1 --execute")
+    described = cli.json("groups describe", topic)
+    assert (described["lag"], described["note"]) == (19, "no offset in 1 partition")
+    assert [group["lag"] for group in cli.json("groups list", topic)["groups"]] == [19]
+    *_, summary = cli(f"groups reset {topic} --to @{FIRST_TIME // 1000 + 8} --execute").rows
+    assert summary == (
+        f"reset group {topic} to {format_time(FIRST_TIME + 8000)}: "
+        "0 offsets to read again, 7 to skip, 2 to read in partitions without an offset"
+    )
+    assert committed(cli, topic) == [8, 8]
+
+
+def test_saved_offsets_of_a_deleted_topic_are_not_passed_over(cli, topic, group, tmp_path):
+    saved = tmp_path / "saved.json"
+    saved.write_text(cli("groups describe -o json", group).stdout.replace('"partition": 1', '"partition": 9'))
+    assert (
+        f"{topic}-9, which does not exist" in cli("groups reset", group, "--to-file", saved, status=1).stderr
+    )
 
 
 def test_mistakes_give_one_line_and_change_nothing(cli, topic, group):

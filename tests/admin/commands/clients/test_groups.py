@@ -12,7 +12,7 @@ from tests.admin.commands.clients.scenes import fill_topic, join_classic, join_c
 
 async def test_list_shows_lag_and_filters_and_sorts(cli, target, topic, group):
     slow = f"{topic}-slow"
-    await commit_offsets(target, slow, {(topic, 0): 0})
+    await commit_offsets(target, slow, {(topic, 0): 0, (topic, 1): 10})
     await join_classic(target, slow, topic)
     listed = await cli.run(f"groups list --topic {topic} --sort lag --observe 0")
     assert [re.sub(r" \d+d(\d+h)?$", " AGE", row) for row in listed.rows] == [

@@ -45,7 +45,7 @@ async def test_groups_are_listed_described_reset_and_deleted(old_cli, target, to
     monkeypatch.setattr(coordinators, "_SINGLES_AT_ONCE", 1)
     others = [f"{group}-{number}" for number in range(4)]
     for number, other in enumerate(others):
-        await commit_offsets(target, other, {(topic, 0): number})
+        await commit_offsets(target, other, {(topic, 0): number, (topic, 1): 10})
     listed = await old_cli.run_json("groups list --state empty", f"{group}*")
     assert [(each["lag"], bool(each["lag_ms"])) for each in listed["groups"]] == [
         (lag, True) for lag in (9, 10, 9, 8, 7)

@@ -63,6 +63,31 @@ def test_a_denial_that_no_request_would_match_is_refused(principal, topic, host,
         AclSelection([principal], [("topic", topic)], ["read"], [host], "deny").expand()
 
 
+@pytest.mark.parametrize(
+    ("principal", "resource", "message"),
+    [
+        ("bob", ("group", "billing, payroll"), "one literal group name"),
+        ("bob", ("group", "*-live"), "one literal group name"),
+        ("bob", ("group", "**"), "one literal group name"),
+        ("bob", ("transactional-id", "a,b"), "one literal transactional-id name"),
+        ("bob", ("topic", ".*"), "begin with a dot"),
+        ("User: ann", ("topic", "orders"), "with a space"),
+        ("User:CN=*.example.org", ("topic", "orders"), "does not support patterns"),
+        ("OU=shop", ("topic", "orders"), "only a part"),
+        ("CN=ann, OU=shop", ("topic", "orders"), "space after a comma"),
+    ],
+)
+def test_a_name_that_reads_like_a_list_or_a_pattern_is_refused(principal, resource, message):
+    with pytest.raises(OperationError, match=message):
+        AclSelection([principal], [resource], ["describe"], permission="deny").expand()
+
+
+@pytest.mark.parametrize("principal", ["CN=ann,OU=shop", r"CN=Ann\, B=1", "ann@example.org", "*"])
+@pytest.mark.parametrize("group", ["billing export", "$Default", "sales.*", "*"])
+def test_usual_names_pass(principal, group):
+    assert AclSelection([principal], [("group", group)], ["read"]).expand()
+
+
 @pytest.mark.parametrize(("typed", "stored"), [("::1", "0:0:0:0:0:0:0:1"), ("::ffff:127.0.0.1", "127.0.0.1")])
 def test_an_address_is_spelt_as_the_authorizer_compares_it(typed, stored):
     selection = AclSelection(["bob"], [("topic", "orders")], ["read"], [typed])

@@ -60,6 +60,7 @@ export function groupDetail(id) {
     loaded(source, ({ group, history, times }) => [
       gapNotice(group.gaps),
       troubleNotice(group),
+      uncommittedNotice(group),
       figures(
         ["Lag", lagText(group)],
         ["Behind", behindText(group), group.stuck > 0 && "bad"],
@@ -77,6 +78,17 @@ export function groupDetail(id) {
       h("div.columns", {}, offsetsPanel(group), membersPanel(group.members)),
     ]),
   ];
+}
+
+/** @param {Api.GroupDetails} group */
+function uncommittedNotice({ offsets }) {
+  const { length } = offsets.filter((row) => row.committed === null && row.lag && !row.tasks);
+  if (!length) return null;
+  return notice(
+    "plain",
+    `The group has no offset in ${plural(length, "partition")}, so the lag includes all records there. ` +
+      "A consumer that starts at the end skips them.",
+  );
 }
 
 /** @param {Api.GroupDetails} group */

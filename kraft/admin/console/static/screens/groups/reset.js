@@ -5,8 +5,8 @@
 /** @import { Column } from "../../parts/table.js" */
 import { apiUrl, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
-import { count, plural, visibleName, zoneName } from "../../core/format.js";
-import { asTime } from "../../core/typed_text.js";
+import { count, moment, plural, visibleName, zoneName } from "../../core/format.js";
+import { asTime, partitionList } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
 import { field, input, select } from "../../parts/controls.js";
 import { badge, figures, notice, prose } from "../../parts/page.js";
@@ -49,7 +49,7 @@ export function openReset({ group_id, topics }) {
     destructive: true,
     fields: (values) => fields(topics, values),
     async preview({ goal, typed = "", topic, partitions }) {
-      const chosen = topic ? [partitions ? `${topic}:${partitions.replaceAll(" ", "")}` : topic] : [];
+      const chosen = topic ? [partitions ? `${topic}:${partitionList(partitions).join(",")}` : topic] : [];
       /** @type {{ id: string, plan: Api.ResetPlan }} */
       const { id, plan } = await post(apiUrl("groups", { group: group_id }, "reset"), {
         to: GOALS[goal].to(typed.trim()),
@@ -98,11 +98,13 @@ function fields(topics, { goal, topic }) {
 }
 
 /** @param {Api.ResetPlan} plan */
-function planView({ replayed, skipped, changes, warnings, active }) {
+function planView({ replayed, skipped, changes, warnings, active, time_ms }) {
   return [
+    time_ms !== null && h("p", {}, `To the first record at or after ${moment(time_ms)}.`),
     figures(
       ["Read again", count(replayed)],
       ["Skipped", count(skipped), skipped > 0 && "warn"],
+      ["Lag after", count(changes.reduce((sum, change) => sum + change.lag, 0))],
       ["Partitions", count(changes.length)],
     ),
     table(changes, {
