@@ -23,7 +23,6 @@ from kraft.admin.operations.configs.changes import (
 from kraft.admin.operations.configs.comparison import compare_configs
 from kraft.admin.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.topics.mirrored import undone_configs
 
 _Cluster = Annotated[bool, typer.Option("--cluster", help="The defaults of all brokers")]
 _Groups = Annotated[
@@ -50,7 +49,7 @@ _Overrides = Annotated[
 ]
 _OfTopic = Annotated[bool, typer.Option("--topic", help="Read topic settings instead of node settings")]
 _Force = Annotated[
-    bool, typer.Option("--force", help="Allow unlisted settings, and cleanup settings of internal topics")
+    bool, typer.Option("--force", help="Allow unlisted settings, and changes that are refused as harmful")
 ]
 _Choice = tuple[ConfigScope, list[str]]
 _BUCKET_URL: Final = "object.storage.url"
@@ -252,11 +251,9 @@ def _to_read(choices: list[_Choice], every: ConfigScope | None) -> _Choice:
 
 
 async def _change(session: Invocation, plan: ConfigPlan) -> None:
+    plan = session.previewed(plan)
     resources = ", ".join(dict.fromkeys(plan.scope.label(change.name) for change in plan.changes))
-    session.warn(*plan.warnings)
-    if plan.scope is ConfigScope.TOPIC:
-        changes = [(change.name, change.key, change.after) for change in plan.changes]
-        session.warn(*await undone_configs(session.target, changes))
+    session.warn(*plan.warnings, *plan.notes)
     for change in plan.changes:
         if change.key == _BUCKET_URL and change.after != change.before:
             from cli.commands.backups.new_url import left_behind

@@ -23,7 +23,12 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.reassignment.moving import cancel_moves, follow_moves, start_moves, without_source
 from kraft.admin.operations.reassignment.placement import Balance, PlacementGoal
 from kraft.admin.operations.reassignment.plan_files import PlanFile, parse_plan_file, plan_file
-from kraft.admin.operations.reassignment.plans import ReassignmentPlan, plan_reassignment, plan_replicas
+from kraft.admin.operations.reassignment.plans import (
+    ReassignmentPlan,
+    plan_reassignment,
+    plan_replicas,
+    require_planned_replicas,
+)
 from kraft.admin.operations.reassignment.status import (
     MoveList,
     PartitionMove,
@@ -102,6 +107,7 @@ async def plan_moves(
     if not topics:
         session.warn(*await hidden_topics(session.target))
     if (seen := session.previewed(plan)) is not plan:
+        await require_planned_replicas(session.target, seen.moves)
         plan = await plan_replicas(session.target, {move.key: move.after for move in seen.moves})
     if save is not None:
         _write(save, _document(plan))
@@ -241,6 +247,7 @@ async def execute_moves(
     session: Invocation, moves: Sequence[PartitionMove], rate: int | None, *, wait: bool = True, elect: bool
 ) -> None:
     """Start moves to which the user has agreed. Optionally follow them, and elect the preferred leaders."""
+    await require_planned_replicas(session.target, moves)
     partitions = counted(len(moves), "partition")
     session.done("`kraft reassign status` shows the moves and throttles that were started", key="moves")
     await start_moves(session.target, moves, rate)

@@ -10,7 +10,7 @@ from cli.frame.nouns import Noun
 from cli.terminal.tables import Fields, Styled
 from kafkawire.private.mirrors import MirrorListing, MirrorSettings, MirrorState
 from kafkawire.shell_words import shell_safe
-from kraft.admin.operations.errors import OperationError, invalid
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.mirrors.changes import delete_mirror, put_mirror, set_paused
 from kraft.admin.operations.mirrors.comparison import verify_mirror
 from kraft.admin.operations.mirrors.creation import plan_mirror, wait_for_topics
@@ -399,11 +399,13 @@ async def reverse(
     deleted, warnings = await reversal.delete_schemas(plan)
     session.warn(*warnings)
     plan = replace(plan, deleted_schemas=deleted)
-    differences = await reversal.hand_over(plan)
-    if differences:
-        session.warn(*differences)
+    hand_over = await reversal.hand_over(plan)
+    session.warn(*hand_over.gaps)
+    if hand_over.failure or hand_over.gaps:
         plan = replace(plan, access=AccessChanges())  # the outcome lists only changes that were seen
     session.show(plan, lambda: views.reversal(plan, there), names)
+    if hand_over.failure:
+        raise OperationError(FailureKind.CONFLICT, hand_over.failure)
 
 
 async def _promote_for_reversal(session: Invocation, name: str, there: str, wait_ms: int) -> None:

@@ -183,3 +183,35 @@ async def test_the_watcher_outlasts_an_absent_cluster_and_notices_a_failover(own
         view = await watcher.current()
     assert "no broker answers" in view.error
     assert [each.lagging for each in view.overview.lagging] == [(3,)]
+
+
+async def test_a_change_that_stops_writes_is_foreseen(own, offline_cli):
+    cli = offline_cli
+    await own.start(ALL)
+    await create(cli, "trips", 1, 2, 3, flags="-c min.insync.replicas=2")
+    await create(cli, "single", 1, flags="-c min.insync.replicas=2")
+    blocked = "1 partition of {} would be short of in-sync replicas: writes with acks=all fail".format
+    growth = await cli.run("reassign plan --topic single --replication-factor 2")
+    assert blocked("single") in growth.stderr
+    assert "acts as 3" in (await cli.run("topics alter trips -c min.insync.replicas=4 --dry-run")).stderr
+    await own.stop(3)
+    await until_found(cli, "under-replicated")
+    file = "topics: {trips: {configs: {min.insync.replicas: 3}}}"
+    for line in (
+        "configs set --topic trips min.insync.replicas=3",
+        "topics alter trips -c min.insync.replicas=4",
+    ):
+        assert blocked("trips") in (await cli.run(line, status=1)).stderr
+    assert blocked("trips") in (await cli.run("apply - --execute", input=file, status=1)).stderr
+    await cli.run("configs set --cluster min.insync.replicas=3 --force")
+    assert (
+        blocked("trips")
+        in (await cli.run("configs unset --topic trips min.insync.replicas", status=1)).stderr
+    )
+    await cli.run("configs set --cluster min.insync.replicas=1")
+    await cli.run("configs unset --topic trips min.insync.replicas")
+    assert "would be short" in (await cli.run("configs set --cluster min.insync.replicas=3", status=1)).stderr
+    assert "under-min-isr" not in await findings(cli, status=None)
+    forced = await cli.run("configs set --topic trips min.insync.replicas=3 --force")
+    assert blocked("trips") in forced.stderr
+    assert "trips-0" in (await until_found(cli, "under-min-isr"))["under-min-isr"]["subjects"]

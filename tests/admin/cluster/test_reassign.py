@@ -194,10 +194,12 @@ def test_a_lasting_rate_is_not_removed_unasked(cli, name, verb):
 
 
 @pytest.mark.usefixtures("lasting_rate")
-def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name):
+def test_a_throttle_does_not_replace_a_lasting_rate(cli, name):
     cli("reassign apply - --confirm live", input=plan_for(name, [1]))
-    message = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
-    assert "--broker 3 leader.replication.throttled.rate=5000000" in message
+    throttled = "reassign apply - --throttle 1GB --confirm live"
+    message = cli(throttled, input=plan_for(name, [3]), status=1).stderr
+    assert "broker 3, which has leader.replication.throttled.rate=5000000" in message
+    assert layout(cli, name) == [[1]]
 
 
 async def test_the_size_of_a_move_is_unknown_if_no_present_replica_reports_it(target, name):

@@ -12,13 +12,21 @@ def test_a_stricter_retention_counts_the_records_that_it_deletes(cli, name) -> N
     cli("produce -k a --timestamp '2d ago'", name, "middle", "middle")
     cli("produce -k a", name, "new")
     for change, warning in (
-        ("-c retention.ms=1d", f"deletes about 3 of at most 4 records of {name}"),
+        ("-c retention.ms=1d", f"deletes about 3 of at most 4 records of {name}, but only in whole segments"),
+        ("-c retention.ms=1d -c segment.ms=1h", "can stay for another 1d1h"),
         ("--unset retention.ms", "deletes about 1 of at most 4 records"),
-        ("-c retention.bytes=0", "deletes about 4 of at most 4 records"),
+        (
+            "-c retention.bytes=0",
+            f"deletes about 4 of at most 4 records of {name}, at the brokers' next check",
+        ),
         ("-c cleanup.policy=compact", "keeps only the newest record of each key"),
-        ("-c retention.ms=7", "retention.ms=7 means 7ms. Add the unit that you mean: ms, s, m, h or d"),
+        ("-c retention.ms=7ms", "deletes about 4 of at most 4 records"),
     ):
         assert warning in cli(f"topics alter --dry-run {change}", name).stderr
+    lacks_unit = "retention.ms=7 means 7ms. Add the unit that you mean: ms, s, min, h or d"
+    assert lacks_unit in cli("topics alter -c retention.ms=7", name, status=2).stderr
+    file = f"topics: {{{name}: {{configs: {{retention.ms: 7}}}}}}"
+    assert lacks_unit in cli("apply - --execute", input=file, status=2).stderr
     for words in (["topics", "alter", name, "-c"], ["configs", "set", "--topic", name]):
         assert run([*words, "retention.ms=1d"], seated("n\n")) == 7
     assert cli.json("topics describe", name)["configs"] == {"retention.ms": "-1"}

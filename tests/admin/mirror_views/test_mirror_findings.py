@@ -68,7 +68,8 @@ async def test_the_clients_of_a_mirrored_topic_count_from_its_promotion(troubled
     assert "End the transaction at the source" in abort.stderr
     assert "read-only" in (await offline_cli.run("topics describe orders")).stdout
     for command in ("configs set --topic orders", "topics alter orders --config"):
-        assert "at the source" in (await offline_cli.run(f"{command} segment.ms=1d --dry-run")).stderr
+        assert "at the source" in (await offline_cli.run(f"{command} segment.ms=1d", status=1)).stderr
+    assert "read-only" in (await offline_cli.run("topics truncate orders", status=1)).stderr
 
     await troubled.promote("orders")
     assert await rules() == {"mirror-topic-exists", "group-stopped", "queue-without-workers"}

@@ -69,7 +69,7 @@ async def test_the_page_erases_a_person_from_disks_mirrors_and_bucket(tmp_path):
         bounds = "max.compaction.lag.ms=100 delete.retention.ms=100"
         await source.kraft(f"configs set --topic profiles {bounds} --execute --yes")
         await copy.kraft("topics delete drafts --yes")
-        await source.kraft("configs set --cluster backup.retention.ms=500 --execute --yes")
+        await source.kraft("configs set --cluster backup.retention.ms=500ms --execute --yes")
 
         async def left_of_the_key():
             await write(source, "profiles", b"somebody else", b"a later record")

@@ -12,6 +12,7 @@ from kraft.admin.operations.as_code.mirror_entries import mirror_settings
 from kraft.admin.operations.as_code.planning import ClusterPlan, TopicWork, located, plan_factor, topic_work
 from kraft.admin.operations.as_code.resources import CONFIG_SCOPES, Kind
 from kraft.admin.operations.as_code.schema_planning import NewVersion
+from kraft.admin.operations.as_code.staleness import require_planned_values
 from kraft.admin.operations.cluster.partitions import decision_batches
 from kraft.admin.operations.configs.changes import alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope
@@ -44,6 +45,7 @@ async def apply_plan(target: Target, plan: ClusterPlan, caller: Caller) -> None:
     """Take the steps, and wait until the brokers show them. After a failure, a new plan has the rest."""
     for obstacle in plan.obstacles:
         raise obstacle
+    await require_planned_values(target, plan)
     await _take_each(target, plan, CONFIG_SCOPES, (Action.ALTER,), caller)
     await _change_topics(target, topic_work(plan), caller)
     await _change_subjects(target, plan, caller)

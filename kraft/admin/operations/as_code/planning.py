@@ -1,7 +1,7 @@
 """Plans the changes that make a cluster match its files, and lets the cluster validate the plan."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -25,10 +25,11 @@ from kraft.admin.operations.as_code.resources import (
 )
 from kraft.admin.operations.as_code.schema_planning import NewVersion, plan_schemas
 from kraft.admin.operations.as_code.snapshot import take_snapshot
+from kraft.admin.operations.configs.blocked_writes import minimum_effects, refusal_of_blocked
 from kraft.admin.operations.configs.changes import plan_config_change, send_configs
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
-from kraft.admin.operations.configs.retention import CLEANUP_DEFAULTS, record_losses, tiny_values
-from kraft.admin.operations.errors import FailureKind, OperationError, suggestion
+from kraft.admin.operations.configs.retention import CLEANUP_DEFAULTS, record_losses, tiny_limits, tiny_values
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid, suggestion
 from kraft.admin.operations.reassignment.placement import PlacementGoal
 from kraft.admin.operations.reassignment.plans import ReassignmentPlan, plan_reassignment
 from kraft.admin.operations.target import Target
@@ -133,6 +134,9 @@ async def plan_cluster(target: Target, wanted: Inventory, *, prune: bool, may_re
     plan.losses += losses.values()
     plan.obstacles += _obstacles(plan, {} if prune else losses, target.user_name)
     plan.warnings += _doubts(plan, work)
+    plan.obstacles += _losses_without_units(plan, losses)
+    if blocked := (await minimum_effects(target, ConfigScope.TOPIC, work.configs)).blocked:
+        plan.obstacles.append(refusal_of_blocked(blocked.values()))
     lockout = await find_lockout(target, created=plan.acls(Action.CREATE), deleted=plan.acls(Action.DELETE))
     if lockout and lockout.is_certain:
         advice = "Allow the user `alter` on the cluster in the file, or log in as another user."
@@ -249,11 +253,20 @@ def _obstacles(
             yield OperationError(FailureKind.CONFLICT, reason, "Add the user to the file, or to `ignore`.")
 
 
+def _tiny_values_of(step: Step, find: Callable[[Mapping[str, str | None]], list[str]]) -> Iterator[str]:
+    for key, value in step.new_configs.items():
+        for doubt in find({key: value and format_config_value(key, value)}):
+            yield f"{step.resource.places[key]}: {doubt}"
+
+
+def _losses_without_units(plan: ClusterPlan, losses: Mapping[str, str]) -> Iterator[OperationError]:
+    for step in plan.of(Kind.TOPIC, Action.ALTER):
+        if step.resource.name in losses:
+            yield from map(invalid, _tiny_values_of(step, tiny_limits))
+
+
 def _doubts(plan: ClusterPlan, work: TopicWork) -> Iterator[str]:
     for step in plan.of(Kind.TOPIC, Action.CREATE, Action.ALTER):
-        for key, value in step.new_configs.items():
-            config = {key: value and format_config_value(key, value)}
-            for doubt in tiny_values(config):
-                yield f"{step.resource.places[key]}: {doubt}"
+        yield from _tiny_values_of(step, tiny_values)
     if work.partitions:
         yield "with more partitions, new records of a key may go to another partition"

@@ -13,6 +13,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from kraft.admin.operations.configs.blocked_writes import minimum_effects, refusal_of_blocked
 from kraft.admin.operations.configs.reading import (
     ConfigScope,
     DescribedConfig,
@@ -21,8 +22,15 @@ from kraft.admin.operations.configs.reading import (
     describe_request,
     resource_configs,
 )
-from kraft.admin.operations.configs.retention import CLEANUP_DEFAULTS, record_losses, tiny_values
-from kraft.admin.operations.errors import OperationError, invalid, refusal, suggestion
+from kraft.admin.operations.configs.retention import CLEANUP_DEFAULTS, record_losses, tiny_limits, tiny_values
+from kraft.admin.operations.errors import (
+    FailureKind,
+    OperationError,
+    invalid,
+    refusal,
+    stale_plan,
+    suggestion,
+)
 from kraft.admin.operations.requests import (
     MAX_STRING_BYTES,
     ask_broker,
@@ -34,6 +42,7 @@ from kraft.admin.operations.safe_text import key_only
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import batches
 from kraft.admin.operations.topics.lookup import fetch_topics
+from kraft.admin.operations.topics.mirrored import undone_configs
 from kraft.admin.operations.units import parse_config_value
 
 RATE_KEYS: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
@@ -50,27 +59,36 @@ DESCRIBED_WHILE_SET: Final = frozenset(
 """Valid keys that the brokers describe only while they are set, as in Apache Kafka. None is a secret."""
 _OF_A_LISTENER: Final = "listener.name."
 """The prefix of further valid keys that the brokers do not describe."""
+_FORCE_ADVICE: Final = "To change it anyway, use `kraft configs` with --force."
 _MAX_MISTAKES: Final = 10
 _SET = 0
 _DELETE = 1
 
 
 class ConfigChange(msgspec.Struct, frozen=True):
-    """A key's effective value and its new value. With `after` None, the resource inherits the value."""
+    """A key's effective value and its new value. With `after` None, the resource inherits the value.
+
+    `was_inherited` says that the resource had no value of its own.
+    """
 
     name: str
     key: str
     before: str | None
     after: str | None
     sensitive: bool = False
+    was_inherited: bool = False
 
 
 class ConfigPlan(msgspec.Struct, frozen=True):
-    """Changes that the cluster has validated. Each of the `warnings` is about a loss of records."""
+    """Changes that the cluster has validated. `warnings` are about a loss of records or of writes.
+
+    `notes` are about values that act otherwise than they read.
+    """
 
     scope: ConfigScope
     changes: tuple[ConfigChange, ...]
     warnings: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
     def redacted(self) -> ConfigPlan:
         """The plan without its passwords, for display."""
@@ -78,7 +96,7 @@ class ConfigPlan(msgspec.Struct, frozen=True):
             msgspec.structs.replace(change, after=HIDDEN) if change.sensitive and change.after else change
             for change in self.changes
         )
-        return ConfigPlan(self.scope, tuple(changes), self.warnings)
+        return msgspec.structs.replace(self, changes=tuple(changes))
 
 
 async def plan_config_change(
@@ -92,7 +110,8 @@ async def plan_config_change(
     """Preview the same `values` on each resource. Only with `force` may a key be unknown to the brokers.
 
     Brokers store unknown keys for the sake of plugins, and would therefore accept a misspelt key.
-    A change to the cleanup of an internal topic also needs `force`.
+    `force` also allows a change to the cleanup of an internal topic, a change that stops writes, a change
+    that a mirror undoes, and a loss of records through a retention that seems to lack its unit.
     """
     for key in values:
         if key_only(key) != key:
@@ -108,15 +127,34 @@ async def plan_config_change(
     known = {config.key: config for resource in (*brokers, *resources) for config in resource.configs}
     names = [resource.name for resource in resources]
     doubts = tiny_values(values)
+    lacking_units = tiny_limits(values)
     values = await _validated(target, scope, names, values, values if force else known)
-    losses = await record_losses(target, scope, dict.fromkeys(names, values))
+    new_values = dict.fromkeys(names, values)
+    losses = await record_losses(target, scope, new_values)
+    minimums = await minimum_effects(target, scope, new_values)
+    undone = await undone_configs(target, new_values) if scope is ConfigScope.TOPIC else []
+    if not force:
+        if lacking_units and losses:
+            raise invalid(f"records would be deleted, since {lacking_units[0]}")
+        if minimums.blocked:
+            raise refusal_of_blocked(minimums.blocked.values(), _FORCE_ADVICE)
+        if undone:
+            raise OperationError(FailureKind.CONFLICT, undone[0], _FORCE_ADVICE)
     secret = {key: known[key].sensitive if key in known else key not in DESCRIBED_WHILE_SET for key in values}
     changes = (
-        ConfigChange(resource.name, key, resource.values().get(key) or None, value, secret[key])
+        ConfigChange(
+            name=resource.name,
+            key=key,
+            before=resource.values().get(key) or None,
+            after=value,
+            sensitive=secret[key],
+            was_inherited=key not in resource.values(scope),
+        )
         for resource in resources
         for key, value in values.items()
     )
-    return ConfigPlan(scope, tuple(changes), (*doubts, *losses.values()))
+    warnings = (*doubts, *losses.values(), *minimums.blocked.values())
+    return ConfigPlan(scope, tuple(changes), warnings, notes=(*minimums.capped.values(), *undone))
 
 
 async def _validated(
@@ -156,16 +194,37 @@ async def _refuse_internal_cleanup(target: Target, names: Sequence[str], keys: C
             if topic.internal:
                 raise invalid(
                     f"a change of {min(risky)} in {topic.name} may delete offsets or transactions",
-                    "To change it anyway, use `kraft configs` with --force.",
+                    _FORCE_ADVICE,
                 )
 
 
 async def apply_config_change(target: Target, plan: ConfigPlan) -> None:
-    """Make the planned changes."""
+    """Make the planned changes, unless a value that they overwrite has changed since the preview."""
+    await _require_planned_values(target, plan)
     values: dict[str, dict[str, str | None]] = {}
     for change in plan.changes:
         values.setdefault(change.name, {})[change.key] = change.after
     await alter_configs(target, plan.scope, values)
+
+
+async def _require_planned_values(target: Target, plan: ConfigPlan) -> None:
+    """A key that has its new value already is no conflict. A change of a hidden value cannot be seen."""
+    if not plan.changes:
+        return
+    names = list(dict.fromkeys(change.name for change in plan.changes))
+    keys = sorted({change.key for change in plan.changes})
+    described = await describe_configs(target, plan.scope, names, keys)
+    own_configs = {
+        (resource.name, config.key): config
+        for resource in described.resources
+        for config in resource.configs
+        if config.source == plan.scope
+    }
+    for change in plan.changes:
+        present = own_configs.get((change.name, change.key))
+        planned = None if change.was_inherited else change.before or ""
+        if not _has_value(present, planned) and not _has_value(present, change.after):
+            raise stale_plan(f"{change.key} of {plan.scope.label(change.name)}")
 
 
 def require_keys(scope: ConfigScope, keys: Collection[str], known: Collection[str], advice: str = "") -> None:

@@ -176,6 +176,12 @@ async def value_in_file(target: Target, topic: str, key: str) -> str | None:
     return next((_synonym(entry, (_FILE,)) for result in results for entry in result.configs), None)
 
 
+async def inherited_values(target: Target, topics: Sequence[str], key: str) -> dict[str, str | None]:
+    """The value that each topic would have without a value of its own, if the broker names that value."""
+    results = await _ask_in_parts(target, describe_request(ConfigScope.TOPIC, topics, [key]))
+    return {result.resource_name: inherited_value(entry) for result in results for entry in result.configs}
+
+
 async def _ask_in_parts(target: Target, request: DescribeConfigsRequest) -> list[_Result]:
     """Send a request in parts. A broker limits a request's items, and answers a connection in order."""
     results: list[_Result] = []

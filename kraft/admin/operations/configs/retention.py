@@ -32,6 +32,7 @@ _POLICY = "cleanup.policy"
 _TIME = "retention.ms"
 _SIZE = "retention.bytes"
 _TIERED: Final = "remote.storage.enable"
+_SEGMENT_TIME: Final = "segment.ms"
 _BACKUP_TIME: Final = "backup.retention.ms"
 _EARLIEST_LOCAL: Final = -4
 CLEANUP_DEFAULTS: Final = {
@@ -44,7 +45,7 @@ CLEANUP_DEFAULTS: Final = {
 """The keys of a topic that decide which records stay, with Kafka's defaults."""
 _OF_BROKERS: Final = ("log.cleanup.policy", "log.retention.ms", "log.retention.bytes")
 _TINY: Final = {
-    _TIME: (60_000, format_duration, "ms, s, m, h or d"),
+    _TIME: (60_000, format_duration, "ms, s, min, h or d"),
     _SIZE: (1024, format_size, "B, KiB, MiB or GiB"),
 }
 """By a key's ending: the lowest plausible number, its spelling, and the usual units."""
@@ -58,6 +59,14 @@ def tiny_values(texts: Mapping[str, str | None]) -> list[str]:
         for ending, (lowest, spelled, units) in _TINY.items()
         if key.endswith(ending) and text and text.isdecimal() and len(text) < 6 and 0 < int(text) < lowest
     ]
+
+
+def tiny_limits(texts: Mapping[str, str | None]) -> list[str]:
+    """The `tiny_values` that can delete records, unlike the retention of tombstones or of local copies."""
+    harmless = ("delete.retention", "local.retention")
+    return tiny_values(
+        {key: text for key, text in texts.items() if not any(part in key for part in harmless)}
+    )
 
 
 async def record_losses(
@@ -112,8 +121,9 @@ async def _stricter_limits(
     """The limits that become lower, by topic and key. New compaction and the end of tiering are limits of 0.
 
     KEEPS_TASKS is among the keys if only the time becomes lower, and the topic keeps its unfinished tasks.
+    Beside a lower time, `segment.ms` has the time for which a segment takes new records.
     """
-    request = describe_request(ConfigScope.TOPIC, names, list(CLEANUP_DEFAULTS))
+    request = describe_request(ConfigScope.TOPIC, names, [*CLEANUP_DEFAULTS, _SEGMENT_TIME])
     stricter = {}
     for result in (await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)).results:
         before = dict(CLEANUP_DEFAULTS)
@@ -140,6 +150,10 @@ async def _stricter_limits(
             limits[_POLICY] = 0
         if before[_TIERED] == "true" and after[_TIERED].strip().lower() != "true":
             limits[_TIERED] = 0
+        if _TIME in limits:
+            present = (config.value for config in result.configs if config.name == _SEGMENT_TIME)
+            segment_time = new.get(_SEGMENT_TIME) or next(present, None) or ""
+            limits[_SEGMENT_TIME] = int(segment_time) if segment_time.isdecimal() else math.inf
         if limits:
             stricter[result.resource_name] = limits
     return stricter
@@ -166,10 +180,24 @@ async def _counted_losses(target: Target, limits: Mapping[str, Mapping[str, floa
             )
         elif deleted:
             spared = ", except the unfinished tasks" if KEEPS_TASKS in limits[name] else ""
-            losses[name] = f"the new retention deletes about {deleted:,} of {records}{spared}"
+            delay = _delay(limits[name], is_everything=deleted == present)
+            losses[name] = f"the new retention deletes about {deleted:,} of {records}{spared}, {delay}"
         elif _POLICY in limits[name]:
             losses[name] = f"compaction keeps only the newest record of each key among {records}"
     return losses
+
+
+def _delay(limits: Mapping[str, float], *, is_everything: bool) -> str:
+    """When the brokers delete the records. They delete only whole segments."""
+    if is_everything:
+        return "at the brokers' next check"
+    longest_ms = limits.get(_SEGMENT_TIME, math.inf) + limits.get(_TIME, math.inf)
+    if _SIZE in limits or longest_ms == math.inf:
+        return "but only in whole segments: those that share a segment with newer records go later"
+    return (
+        "but only in whole segments: those that share a segment with newer records "
+        f"can stay for another {format_duration(longest_ms)}"
+    )
 
 
 async def _beyond_limits(

@@ -95,6 +95,13 @@ class _Pair(NamedTuple):
         return min(end, self.copy.stop_offsets.get(index, 0)) if is_same else 0
 
 
+class HandOver(NamedTuple):
+    """The `failure` says why the old source has other ACLs or quotas. `gaps` were not compared."""
+
+    failure: str | None = None
+    gaps: tuple[str, ...] = ()
+
+
 class Reversal:
     """The reversal of the mirror `name`, by which `new` copies `old`. Methods raise OperationError.
 
@@ -248,19 +255,19 @@ class Reversal:
         """Take step 4, for the entries that the plan names. Returns the deleted entries, and warnings."""
         return await delete_schemas(self._old, plan.deleted_schemas)
 
-    async def hand_over(self, plan: ReversalPlan) -> tuple[str, ...]:
-        """Take step 5. Returns warnings, unless both sides are seen to have the same ACLs and quotas."""
+    async def hand_over(self, plan: ReversalPlan) -> HandOver:
+        """Take step 5, and compare the ACLs and quotas of both sides."""
         if not plan.settings.acls and not plan.settings.quotas:
-            return ()
+            return HandOver()
         await put_mirror(self._old, self._name, plan.settings)
         try:
             await ask(self._old, ADOPT_MIRROR_ACCESS, self._name)
         except OperationError as error:
             if error.kind is not FailureKind.UNSUPPORTED:
                 raise
-            return (
+            return HandOver(
                 f"{self._old.address} is older than kraft-node 0.11.0, and keeps its own ACLs and quotas. "
-                "A failback would copy them here. Upgrade it, and run this command again.",
+                "A failback would copy them here. Upgrade it, and run this command again."
             )
 
         async def look() -> AccessChanges:
@@ -270,14 +277,12 @@ class Reversal:
 
         left = await repeat_until(look, lambda changes: not changes.count, HANDOVER_WAIT)
         if not left.count:
-            return left.gaps
-        return (
-            shell_safe(
-                t"the ACLs and quotas of {self._old.address} still have {counted(left.count, 'difference')}. "
-                t"Run `kraft mirrors describe {self._name}` there."
-            ),
-            *left.gaps,
+            return HandOver(gaps=left.gaps)
+        failure = shell_safe(
+            t"the ACLs and quotas of {self._old.address} still have {counted(left.count, 'difference')}. "
+            t"Run `kraft mirrors describe {self._name}` there."
         )
+        return HandOver(failure, left.gaps)
 
     async def _compared(self, topic: str, planned: TruncatedPartition) -> TruncatedPartition:
         """Truncate earlier than planned if the records below the stop offset differ.

@@ -8,8 +8,13 @@ from msgspec.structs import replace
 
 from kraft.admin.operations.cluster.machines import shared_machines
 from kraft.admin.operations.cluster.partitions import indexes_by_topic, named_or_all_topics, partitions_by_key
-from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
-from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.configs.blocked_writes import (
+    MIN_ISR,
+    blocked_text,
+    blocks_writes,
+    present_minimums,
+)
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid, stale_plan
 from kraft.admin.operations.reassignment.placement import (
     Balance,
     PlacedPartition,
@@ -135,14 +140,39 @@ async def _risks(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
     current = partitions_by_key(await fetch_topics(target, topics_of(moves)))
     stalls = ((move.topic, _stall(move, current[move.key])) for move in moves if move.key in current)
     risks = [f"topic {name!r} has partitions {stall}" for name, stall in dict.fromkeys(stalls) if stall]
+    minimums = await present_minimums(target, topics_of(moves))
     shrunk = {move.topic: len(move.after) for move in moves if len(move.after) < len(move.before)}
-    if shrunk:
-        key = "min.insync.replicas"
-        for topic in (await describe_configs(target, ConfigScope.TOPIC, list(shrunk), [key])).resources:
-            needed = int(topic.values()[key])
-            if needed >= shrunk[topic.name]:
-                risks.append(f"topic {topic.name!r} has {key}={needed}, and will have no replica to spare")
+    risks += (
+        f"topic {name!r} has {MIN_ISR}={minimums[name]}, and will have no replica to spare"
+        for name, factor in shrunk.items()
+        if minimums.get(name, 0) >= factor
+    )
+    blocked = Counter(
+        move.topic
+        for move in moves
+        if move.key in current and _stops_writes(move, current[move.key], minimums.get(move.topic, 1))
+    )
+    risks += (
+        f"{blocked_text(name, count)} until the new replicas catch up. Lower {MIN_ISR} for the move"
+        for name, count in blocked.items()
+    )
     return risks
+
+
+def _stops_writes(move: PartitionMove, now: Partition, minimum: int) -> bool:
+    """A minimum is capped at the number of replicas, and new replicas count before they are in sync."""
+    during = len({*now.replicas, *move.after})
+    is_blocked_now = blocks_writes(now, minimum, replicas=len(now.replicas))
+    return blocks_writes(now, minimum, replicas=during) and not is_blocked_now
+
+
+async def require_planned_replicas(target: Target, moves: Sequence[PartitionMove]) -> None:
+    """Raise OperationError if a partition has neither its previewed replicas, nor is on its planned way."""
+    current = partitions_by_key(await fetch_topics(target, topics_of(moves)))
+    for move in moves:
+        replicas = set(current[move.key].replicas if move.key in current else ())
+        if replicas not in ({*move.before}, {*move.after}, {*move.before, *move.after}):
+            raise stale_plan(f"the assignment of {move.topic}-{move.partition}")
 
 
 def _shares(target: Target, partitions: Sequence[PartitionMove]) -> tuple[BrokerShare, ...]:

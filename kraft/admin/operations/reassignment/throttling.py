@@ -10,8 +10,9 @@ from typing import Final
 import msgspec
 
 from kafkawire.shell_words import shell_safe
-from kraft.admin.operations.configs.changes import RATE_KEYS, alter_configs
+from kraft.admin.operations.configs.changes import HIDDEN, RATE_KEYS, alter_configs
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
+from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.reassignment.status import PartitionMove, ongoing_moves
 from kraft.admin.operations.target import Target
 
@@ -35,6 +36,7 @@ async def describe_throttles(target: Target) -> ActiveThrottles:
 async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: int) -> None:
     """Limit each broker of the moves to `rate` bytes a second, sent and received."""
     before = await _lists(target)
+    await _brokers_to_throttle(target, moves, _listed_brokers(before))
     after = {topic_and_key: set(entries) for topic_and_key, entries in before.items()}
     copying = [move for move in moves if move.adding]
     for move in copying:
@@ -47,29 +49,38 @@ async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: i
 
 
 async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
-    """The lasting effects of a throttle for `moves`, each with the command that undoes the effect."""
+    """The lasting effects of a throttle for `moves`, each with the command that undoes the effect.
+
+    Raises OperationError where `throttle_moves` would.
+    """
     listed = _listed_brokers(await _lists(target))
+    brokers = await _brokers_to_throttle(target, moves, listed)
+    return [
+        shell_safe(
+            t"broker {broker} will keep the rate, because a topic throttles all replicas; "
+            t"after the move, run `kraft configs unset --broker {broker} {RATE_KEYS}`"
+        )
+        for broker in brokers
+        if "*" in listed
+    ]
+
+
+async def _brokers_to_throttle(
+    target: Target, moves: Sequence[PartitionMove], listed: Collection[str]
+) -> list[str]:
+    """The brokers that get their first rate. Raises OperationError for a rate that an operator has set."""
     copying = _copying_brokers(target, moves)
-    warnings = []
+    brokers = []
     for broker in (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources:
         if int(broker.name) not in copying or broker.name in listed:  # an earlier move has set its rate
             continue
         if own := broker.values(ConfigScope.BROKER):
-            rates = [f"{key}={text or 'RATE'}" for key, text in own.items()]
-            warnings.append(
-                shell_safe(
-                    t"the throttle replaces the rate of broker {broker.name}; "
-                    t"after the move, run `kraft configs set --broker {broker.name} {rates}`"
-                )
-            )
-        if "*" in listed and (added := [key for key in RATE_KEYS if key not in own]):
-            warnings.append(
-                shell_safe(
-                    t"broker {broker.name} will keep the rate, because a topic throttles all replicas; "
-                    t"after the move, run `kraft configs unset --broker {broker.name} {added}`"
-                )
-            )
-    return warnings
+            rates = ", ".join(f"{key}={text or HIDDEN}" for key, text in own.items())
+            reason = f"the throttle would replace the rate of broker {broker.name}, which has {rates}"
+            advice = shell_safe(t"First run `kraft configs unset --broker {broker.name} {list(own)}`.")
+            raise OperationError(FailureKind.CONFLICT, reason, advice)
+        brokers.append(broker.name)
+    return brokers
 
 
 async def release_throttles(target: Target, topics: Collection[str] = ()) -> bool:

@@ -14,7 +14,7 @@ from kraft.admin.operations.configs.changes import (
     plan_config_change,
 )
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
-from kraft.admin.operations.errors import OperationError, check, invalid
+from kraft.admin.operations.errors import OperationError, check, invalid, stale_plan
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import NewTopic, add_partitions, new_topic, request_topics
@@ -27,7 +27,6 @@ from kraft.admin.operations.topics.lookup import (
     topic_id_of,
     wait_for_topic,
 )
-from kraft.admin.operations.topics.mirrored import undone_configs
 from kraft.admin.operations.units import parse_config_value
 
 
@@ -156,8 +155,7 @@ async def plan_topic_change(
             "For fewer partitions, create a new topic and fill it with `kraft replay`.",
         )
     planned = await _plan_configs(target, name, configs or {}, set(unset))
-    warnings = list(planned.warnings)
-    warnings += await undone_configs(target, [(name, change.key, change.after) for change in planned.changes])
+    warnings = [*planned.warnings, *planned.notes]
     if after > before:
         refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)
@@ -192,7 +190,9 @@ async def _compaction_warnings(target: Target, name: str, configs: Mapping[str, 
 
 async def apply_topic_change(target: Target, plan: TopicChangePlan) -> TopicChangePlan:
     """Change the configs, then add the partitions, which cannot be undone."""
-    await require_planned_topic(target, plan.name, plan.topic_id)
+    topic = await require_planned_topic(target, plan.name, plan.topic_id)
+    if plan.partitions_after > plan.partitions_before != len(topic.partitions):
+        raise stale_plan(f"the number of partitions of topic {plan.name}")
     await apply_config_change(target, ConfigPlan(ConfigScope.TOPIC, plan.configs))
     if plan.partitions_after > plan.partitions_before:
         try:

@@ -1,11 +1,10 @@
 """Finds the topics that a mirror fills, for the operations whose subject is no mirror."""
 
-from collections.abc import Sequence
 from typing import Final
 
 from kafkawire.private.call import Nothing
 from kafkawire.private.mirrors import LIST_MIRRORS, ListedTopic, MirrorListing, MirrorState
-from kraft.admin.operations.configs.reading import topic_values
+from kraft.admin.operations.configs.reading import NewValues, topic_values
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.private_calls import ask_private
 from kraft.admin.operations.target import Target
@@ -42,16 +41,16 @@ def is_copied_config(key: str, *, is_tiered: bool = False) -> bool:
     return key != "min.insync.replicas" and not key.endswith(".throttled.replicas")
 
 
-async def undone_configs(target: Target, changes: Sequence[tuple[str, str, str | None]]) -> list[str]:
-    """A warning for each topic whose mirror will undo a change. `changes` are topics, keys and new values."""
-    copied = [(name, key) for name, key, _ in changes if is_copied_config(key)]
+async def undone_configs(target: Target, values: NewValues) -> list[str]:
+    """A clause for each topic whose mirror would undo a change."""
+    copied = [(name, key) for name, configs in values.items() for key in configs if is_copied_config(key)]
     mirrored = read_only_topics(await visible_mirrors(target)) if copied else {}
     copied = [(name, key) for name, key in copied if name in mirrored]
     if not copied:
         return []
     present = await topic_values(target, sorted({name for name, _ in copied}), [TIERING_KEY])
     tiering = {topic.name: topic.values().get(TIERING_KEY) for topic in present.resources}
-    tiering |= {name: value for name, key, value in changes if key == TIERING_KEY}
+    tiering |= {name: configs[TIERING_KEY] for name, configs in values.items() if TIERING_KEY in configs}
     names = dict.fromkeys(
         name for name, key in copied if is_copied_config(key, is_tiered=turns_tiering_on(tiering.get(name)))
     )
