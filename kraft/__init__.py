@@ -43,6 +43,7 @@ _EXPORTS = {
     "IncompatibleSchemaError": "kraft.sdk.schemas.errors",
     "HandlerError": "kraft.sdk.errors",
     "HandlerTimeoutError": "kraft.sdk.errors",
+    "OpenTransactionError": "kraft.sdk.errors",
     "OutcomeUnknownError": "kraft.client.errors",
     "ProducerFencedError": "kraft.sdk.errors",
     "RecordTooLargeError": "kraft.sdk.errors",
@@ -78,6 +79,7 @@ if TYPE_CHECKING:
     from kraft.sdk.errors import DeserializationError as DeserializationError
     from kraft.sdk.errors import HandlerError as HandlerError
     from kraft.sdk.errors import HandlerTimeoutError as HandlerTimeoutError
+    from kraft.sdk.errors import OpenTransactionError as OpenTransactionError
     from kraft.sdk.errors import ProducerFencedError as ProducerFencedError
     from kraft.sdk.errors import RecordTooLargeError as RecordTooLargeError
     from kraft.sdk.errors import ReplyTimeoutError as ReplyTimeoutError

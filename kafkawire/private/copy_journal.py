@@ -41,6 +41,10 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
 
     In an announcement they count only once the next run has stated them again.
     """
+    from_ms: int | None = None
+    """In the first entry, the time before which the copy leaves out records."""
+    passed_from_ms: int | None = None
+    """The time from which a run has left out records that lie before its positions."""
 
 
 def journal_key(

@@ -29,12 +29,14 @@ def query(
     *,
     wait: float = DEFAULT_WAIT,
     allow_incomplete: bool = False,
+    stable_only: bool = False,
 ) -> pa.Table:
     """Run one query over topics, and return its result. Raises OperationError, and issues QueryWarning.
 
     `servers` is "host:port,host:port", or a dictionary of client settings. The default is the variable
     KRAFT_BOOTSTRAP, or else "localhost:9092". `wait` is the time in seconds to wait for open transactions.
     With `allow_incomplete`, a result that is known to lack rows or values is returned, with a warning.
+    With `stable_only`, the query reads each partition only up to its first open transaction.
     """
     require_libraries()
     from kraft.iceberg.results import with_unique_names
@@ -48,7 +50,7 @@ def query(
         assert task is not None
         asyncio.wrap_future(abandoned).add_done_callback(lambda _: task.cancel())
         async with Target(servers) as target:
-            return await run_query(target, text, wait=wait, allow_incomplete=allow_incomplete)
+            return await run_query(target, text, wait=wait, stable_only=stable_only, allow_incomplete=allow_incomplete)
 
     with ThreadPoolExecutor(1) as thread:  # a notebook's own thread runs an event loop already
         try:

@@ -115,6 +115,8 @@ class TransactionalProducer:
         """Whether brokers add partitions implicitly, and each transaction has its own epoch."""
         self._begun = False
         """Whether the coordinator may know of the open transaction."""
+        self.written: set[tuple[str, int]] = set()
+        """The partitions to which the latest transaction has sent records."""
         self._added: set[TopicPartition] = set()
         self._to_add: set[TopicPartition] = set()
         """Partitions with records that wait until one request has added all of them."""
@@ -201,6 +203,7 @@ class TransactionalProducer:
             raise self._illegal_state("begin")
         self.state = Open()
         self._begun = False
+        self.written.clear()
         self._added.clear()
         self._to_add.clear()
 
@@ -219,6 +222,7 @@ class TransactionalProducer:
         self._must_be_open()
         if partition is None:
             partition = await self._outbox.partition_for(topic, key)
+        self.written.add((topic, partition))
         if self._implicit:
             self._begun = True
         elif (topic, partition) not in self._added:

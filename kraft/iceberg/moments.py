@@ -12,7 +12,7 @@ attempt. A table's snapshot must be chosen before this, so that it has no part o
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby
 from typing import Final, NamedTuple
@@ -25,11 +25,12 @@ from kafkawire.protocol.transactions.list_transactions import ListTransactionsRe
 from kraft.client.cluster import CachedTopic, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.lazy_records import LazyRecords
-from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
+from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.reading import PATIENCE, TopicReader
 from kraft.iceberg.rows import RowDecoder
 from kraft.sdk.arrow.raw_columns import Span
+from kraft.sdk.reading.open_transactions import describe_held, held_back, latest_offsets, require_stable
 
 _PAUSE: Final = 0.02
 _LASTING_ERRORS: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
@@ -56,6 +57,10 @@ def may_be_half_committed(states: Mapping[TopicPartition, ProducerState]) -> boo
     return {state.open_from is None for state in states.values()} == {True, False}
 
 
+def _has_open_transaction(states: Mapping[TopicPartition, ProducerState]) -> bool:
+    return any(state.open_from is not None for state in states.values())
+
+
 def _boundaries(states: Mapping[TopicPartition, ProducerState]) -> dict[TopicPartition, object]:
     """What changes when a transaction begins or ends, but not while it grows."""
     return {key: state if state.open_from is None else state.open_from for key, state in states.items()}
@@ -67,11 +72,13 @@ class Moment:
     def __init__(self) -> None:
         self.ends: Offsets = {}
         self.unsettled: set[int] = set()
+        self.doubt: str | None = None
+        """The reason why the moment may split a transaction."""
         self._first_ends: Offsets = {}
         self._of_producers: dict[int, tuple[Offsets, Mapping[TopicPartition, ProducerState]]] = {}
 
     def attempt(
-        self, before: Look, watermarks: Offsets, not_committing: Collection[int], after: Look
+        self, before: Look, watermarks: Offsets, is_committing: Mapping[int, bool], after: Look
     ) -> None:
         """Settle producers. Both middle arguments were found between the two looks."""
         if not self._first_ends:
@@ -81,7 +88,9 @@ class Moment:
         for producer in list(self.unsettled):
             states = after.get(producer, {})
             is_steady = _boundaries(before.get(producer, {})) == _boundaries(states)
-            if is_steady and (producer in not_committing or not may_be_half_committed(states)):
+            # A commit is acknowledged before its first marker, so only the coordinator may know of it.
+            may_be_committing = is_committing.get(producer, may_be_half_committed(states))
+            if is_steady and not may_be_committing:
                 self._of_producers[producer] = watermarks, states
                 self.unsettled.remove(producer)
 
@@ -93,46 +102,39 @@ class Moment:
 
 
 async def fix_moment(
-    cluster: ClusterClient, partitions: Sequence[TopicPartition], wait: float
+    cluster: ClusterClient, partitions: Sequence[TopicPartition], wait: float, *, stable_only: bool
 ) -> tuple[Moment, list[str]]:
-    """The moment, and warnings. Waits up to `wait` seconds for the transactions that are open at it."""
+    """The moment, and warnings. Raises OpenTransactionError if a transaction is open after `wait` seconds.
+
+    With `stable_only`, the moment ends at once before each partition's first open transaction.
+    """
     moment = Moment()
-    warnings = []
-    if problem := await _settle(cluster, partitions, moment):
-        warnings.append(f"the result may have only a part of a recent transaction: {problem}")
-    now = asyncio.get_running_loop().time
-    deadline = now() + wait
-    while True:
-        stable = await _ends(cluster, partitions, committed_only=True)
-        held = {key: stable[key] for key in partitions if stable[key] < moment.ends[key]}
-        if not held or now() >= deadline:
-            break
-        await asyncio.sleep(5 * _PAUSE)
-    if held:
-        hidden = sum(moment.ends[key] - held[key] for key in held)
-        (topic, number) = min(held)
-        others = f" and {len(held) - 1} more" if len(held) > 1 else ""
-        warnings.append(
-            f"an open transaction holds back the last {hidden:,} offsets of {topic}-{number}{others}: the "
-            "result lacks any committed records among them, also parts of other transactions. "
-            "Wait longer with --wait, or see `kraft transactions list --open`"
-        )
-        moment.ends = {**moment.ends, **held}
-    return moment, warnings
+    deadline = asyncio.get_running_loop().time() + (0 if stable_only else wait)
+    moment.doubt = await _settle(cluster, partitions, moment, deadline)
+    if not stable_only:
+        await require_stable(cluster, moment.ends, deadline)
+        return moment, []
+    if not (held := await held_back(cluster, moment.ends)):
+        return moment, []
+    moment.ends = {**moment.ends, **held}
+    obstacle = await describe_held(cluster, held)
+    return moment, [f"{obstacle}, so the result may have only a part of another transaction"]
 
 
-async def _settle(cluster: ClusterClient, partitions: Sequence[TopicPartition], moment: Moment) -> str | None:
+async def _settle(
+    cluster: ClusterClient, partitions: Sequence[TopicPartition], moment: Moment, deadline: float
+) -> str | None:
     """Make attempts until all producers are settled, or else return the obstacle."""
     now = asyncio.get_running_loop().time
-    deadline = now() + PATIENCE
+    deadline = max(deadline, now() + PATIENCE)
     while True:
         try:
             before = await _look(cluster, partitions)
-            doubtful = [producer for producer, states in before.items() if may_be_half_committed(states)]
-            watermarks, not_committing = await asyncio.gather(
-                _ends(cluster, partitions, committed_only=False), _not_committing(cluster, doubtful)
+            doubtful = [producer for producer, states in before.items() if _has_open_transaction(states)]
+            watermarks, is_committing = await asyncio.gather(
+                latest_offsets(cluster, partitions, stable=False), _are_committing(cluster, doubtful)
             )
-            moment.attempt(before, watermarks, not_committing, await _look(cluster, partitions))
+            moment.attempt(before, watermarks, is_committing, await _look(cluster, partitions))
         except (KafkaError, *CONNECTION_FAILURES) as error:
             problem = f"a leader does not list its producers: {error}"
             if isinstance(error, KafkaError) and error.code in _LASTING_ERRORS:
@@ -149,18 +151,8 @@ async def _settle(cluster: ClusterClient, partitions: Sequence[TopicPartition], 
             break
         await asyncio.sleep(_PAUSE)
     if not moment.ends:
-        moment.attempt({}, await _ends(cluster, partitions, committed_only=False), (), {})
+        moment.attempt({}, await latest_offsets(cluster, partitions, stable=False), {}, {})
     return problem
-
-
-async def _ends(
-    cluster: ClusterClient, partitions: Sequence[TopicPartition], *, committed_only: bool
-) -> Offsets:
-    async with asyncio.timeout(PATIENCE):
-        found = await OffsetLookup(cluster, PATIENCE, committed_only=committed_only).by_time(
-            partitions, LATEST
-        )
-    return {key: result.offset for key, result in found.items()}
 
 
 async def _look(cluster: ClusterClient, partitions: Sequence[TopicPartition]) -> Look:
@@ -191,23 +183,21 @@ async def _look(cluster: ClusterClient, partitions: Sequence[TopicPartition]) ->
     return look
 
 
-async def _not_committing(cluster: ClusterClient, producers: list[int]) -> set[int]:
-    """Those of the producers for which a coordinator confirms that it is writing no commit markers."""
-    confirmed: set[int] = set()
+async def _are_committing(cluster: ClusterClient, producers: list[int]) -> dict[int, bool]:
+    """Whether each producer's coordinator is writing commit markers. Lacks the producers that none lists."""
+    is_committing: dict[int, bool] = {}
 
     async def ask(broker: int) -> None:
         with suppress(KafkaError, *CONNECTION_FAILURES):
             response = await cluster.call(
                 broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest([], producers)
             )
-            listed = response.transaction_states
-            confirmed.update(
-                entry.producer_id for entry in listed if entry.transaction_state != "PrepareCommit"
-            )
+            for entry in response.transaction_states:
+                is_committing[entry.producer_id] = entry.transaction_state == "PrepareCommit"
 
     if producers:
         await asyncio.gather(*map(ask, list(cluster.brokers)))
-    return confirmed
+    return is_committing
 
 
 class MomentReader(TopicReader):

@@ -113,6 +113,12 @@ class TransactionAbortedError(ClientError):
     CODE = ErrorCode.TRANSACTION_ABORTABLE
 
 
+class OpenTransactionError(ClientError):
+    """A read cannot reach the end, because a transaction stays open, or is the caller's own."""
+
+    CODE = ErrorCode.REQUEST_TIMED_OUT
+
+
 class ProducerFencedError(ClientError):
     """Another client has taken over the `transactional_id`, or a transaction with that id has timed out."""
 

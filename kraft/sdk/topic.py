@@ -223,20 +223,25 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
 
         return Queue(self, name, options)
 
-    async def values(self) -> list[V]:
-        """Read all values that the topic has now, ordered by partition and offset. No group is involved."""
+    async def values(self, *, stable_only: bool = False) -> list[V]:
+        """Read all values that the topic has now, ordered by partition and offset. No group is involved.
+
+        The call waits up to 70 s for open transactions, and then raises OpenTransactionError. With
+        `stable_only`, it reads each partition only up to its first open transaction.
+        """
         from kraft.sdk.reading.whole_topic import values_of
 
-        return await values_of(self)
+        return await values_of(self, stable_only=stable_only)
 
-    def table(self) -> Table[K, V]:
+    def table(self, *, stable_only: bool = False) -> Table[K, V]:
         """Make a mapping from each key to its latest value: `async with topic.table() as prices`.
 
         The block begins, and `await topic.table()` returns, when the table has the topic's present records.
+        `stable_only` is as in `values`, and also applies to `catch_up`.
         """
         from kraft.sdk.reading.table import Table
 
-        return Table(self)
+        return Table(self, stable_only=stable_only)
 
     async def to_arrow(
         self,
@@ -245,19 +250,26 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         partitions: Collection[int] | None = None,
         headers: bool = False,
         decimal_scale: int = DECIMAL_SCALE,
+        stable_only: bool = False,
     ) -> pyarrow.Table:
         """Read the records that the topic has now into an Arrow table. Needs the extra `arrow`.
 
         Each field of the values is a column, followed by `_key`, `_partition`, `_offset`, `_timestamp` and,
-        with `headers`, `_headers`. Rows are ordered by partition and offset. `since` is as in `seek_time`.
+        with `headers`, `_headers`. Rows are ordered by partition and offset. `since` selects the records
+        whose timestamp is at least that time; an int is milliseconds. `stable_only` is as in `values`.
 
         A `Decimal` gets 38 digits, `decimal_scale` of them after the point, and is never rounded.
         """
         from kraft.sdk.reading.whole_topic import read_whole
 
         frame = frame_builder(self, headers=headers, decimal_scale=decimal_scale)
+        frame.since_ms = None if since is None else epoch_ms(since)
         await read_whole(
-            self, lambda batch: frame.add(batch.topic_partition, batch._records), since, partitions
+            self,
+            lambda batch: frame.add(batch.topic_partition, batch._records),
+            since=since,
+            partitions=partitions,
+            stable_only=stable_only,
         )
         return frame.table()
 

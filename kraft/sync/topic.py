@@ -139,13 +139,13 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
         """Make a worker of the queue `name`: `with topic.queue("resize") as queue`."""
         return Queue(self._loop, self._loop.apply(lambda: self.twin.queue(name, **options)))
 
-    def values(self) -> list[V]:
+    def values(self, *, stable_only: bool = False) -> list[V]:
         """Read all values that the topic has now, ordered by partition and offset. No group is involved."""
-        return self._loop.call(self.twin.values)
+        return self._loop.call(self.twin.values, stable_only=stable_only)
 
-    def table(self) -> Table[K, V]:
+    def table(self, *, stable_only: bool = False) -> Table[K, V]:
         """Load a mapping from each key to its latest value, which follows the topic until it is closed."""
-        return Table(self._loop, self._loop.apply(self.twin.table))
+        return Table(self._loop, self._loop.apply(lambda: self.twin.table(stable_only=stable_only)))
 
     def to_arrow(
         self,
@@ -154,6 +154,7 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
         partitions: Collection[int] | None = None,
         headers: bool = False,
         decimal_scale: int = DECIMAL_SCALE,
+        stable_only: bool = False,
     ) -> pyarrow.Table:
         """Read the records that the topic has now into an Arrow table. Needs the extra `arrow`."""
         return self._loop.call(
@@ -162,6 +163,7 @@ class SyncTopic[K, V](SyncTypedTopic[K, V]):
             partitions=partitions,
             headers=headers,
             decimal_scale=decimal_scale,
+            stable_only=stable_only,
         )
 
     def process(self, *, until_end: bool = False, **options: Unpack[ProcessOptions]) -> Processor[K, V]:

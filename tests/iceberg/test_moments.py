@@ -67,10 +67,8 @@ def test_a_moment_has_all_earlier_commits_and_no_part_of_a_transaction():
         while not moment.ends or moment.unsettled:
             before = logs.look()
             watermarks = {partition: logs.ends[partition] for partition in logs.one_by_one(PARTITIONS)}
-            confirmed = [
-                producer for producer in logs.one_by_one(PRODUCERS) if producer not in logs.committing
-            ]
-            moment.attempt(before, watermarks, confirmed, logs.look())
+            is_committing = {producer: producer in logs.committing for producer in logs.one_by_one(PRODUCERS)}
+            moment.attempt(before, watermarks, is_committing, logs.look())
         logs.run(50)
         for transaction, records in logs.records.items():
             seen = {offset < moment.end_for(partition, transaction[0]) for partition, offset in records}

@@ -178,7 +178,9 @@ def test_a_query_names_the_records_behind_an_open_transaction(lake):
     producer.produce(topic, b"{}")
     producer.flush(PATIENCE)
     lake.produce(topic, {"n": 1})
-    assert f"last 2 offsets of {topic}-0" in lake.kraft("sql --wait 0s", f"from {topic}").stderr
+    held = f"the open transaction 'slow' holds back {topic}-0 from offset 0 on"
+    assert held in lake.kraft("sql --wait 0s", f"from {topic}", status=1).stderr
+    assert held in lake.kraft("sql --stable-only", f"from {topic}").stderr
     producer.abort_transaction(PATIENCE)
     assert query(f"select n from {topic}", lake.bootstrap, wait=PATIENCE).to_pylist() == [{"n": 1}]
     assert lake.kraft(f"sql --wait {PATIENCE}s", f"from {topic}").stderr == ""

@@ -361,7 +361,6 @@ async def show_dead_letters(
     page = await dead_letters.latest_dead_letters(session.target, queue, last, max_text)
     tasks = (f"{letter.topic}-{letter.partition}@{letter.offset}" for letter in page.letters)
     session.show(page, lambda: dead_letters_view(page), tasks)
-    session.warn(*page.notes)
 
 
 @noun.command(

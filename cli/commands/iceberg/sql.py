@@ -48,6 +48,9 @@ async def sql(
     allow_incomplete: Annotated[
         bool, typer.Option("--allow-incomplete", help="Only warn if rows or values are known to be missing")
     ] = False,
+    stable_only: Annotated[
+        bool, typer.Option("--stable-only", help="Stop before an open transaction, instead of waiting for it")
+    ] = False,
 ) -> None:
     """Query topics as tables, with all records that are committed now.
 
@@ -64,6 +67,7 @@ async def sql(
                 text,
                 wait=parse_duration_ms(wait) / 1000,
                 allow_incomplete=allow_incomplete,
+                stable_only=stable_only,
                 on_progress=bar.update,
             )
         try:

@@ -106,12 +106,14 @@ async def consume(
     last: options.LastOption = None,
     limit: options.LimitOption = None,
     partitions: options.PartitionsOption = None,
+    stable_only: options.StableOption = False,
     key: options.KeyOption = None,
     value: options.ValueOption = None,
     headers: options.HeadersOption = None,
     fields: options.FieldsOption = None,
     value_format: options.FormatOption = "auto",
     key_format: options.KeyFormatOption = "auto",
+    skip_undecodable: options.SkipOption = False,
     group: _Group = None,
     peek: _Peek = False,
     dry_run: DryRun = False,
@@ -144,6 +146,8 @@ async def consume(
         filter=filter_of(key, value, headers, fields),
         key_decoding=decoding_of(key_format),
         value_decoding=decoding_of(value_format),
+        stable_only=stable_only,
+        skip_undecodable=skip_undecodable,
         uncommitted=uncommitted,
     )
     style = _Style(output, None if template is None else RecordTemplate(template), pretty, file)
@@ -218,9 +222,6 @@ async def _consume(
         await _print(session, scan, printer, is_filtered=query.filter != RecordFilter())
     else:
         await _export(session, scan, printer, file)
-    if any(topic_scan.decoder.warnings for topic_scan in scan.scans):
-        reason = "the result may be incomplete, since the filter could not decode some records"
-        raise OperationError(FailureKind.REFUSED, reason, "Supply their schema, or name another --format.")
     return UNAVAILABLE if scan.has_gaps else 0
 
 

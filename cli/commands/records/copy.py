@@ -91,7 +91,6 @@ _Append = Annotated[bool, typer.Option("--append", help="Allow a destination tha
 _Plain = Annotated[
     bool, typer.Option("--no-transactions", help="Copy at least once, for a cluster without transactions")
 ]
-_Skip = Annotated[bool, typer.Option("--skip-undecodable", help="Skip records that the filter cannot decode")]
 _Codec = Annotated[
     str | None,
     typer.Option(
@@ -132,6 +131,7 @@ async def copy(
     groups: _Groups = None,
     start: options.StartOption = "beginning",
     until: options.UntilOption = None,
+    stable_only: options.StableOption = False,
     key: options.KeyOption = None,
     value: options.ValueOption = None,
     headers: options.HeadersOption = None,
@@ -141,7 +141,7 @@ async def copy(
     replicas: _Replicas = None,
     append: _Append = False,
     plain: _Plain = False,
-    skip: _Skip = False,
+    skip: options.SkipOption = False,
     codec: _Codec = None,
     follow: _Follow = False,
     translate: _Translate = None,
@@ -161,6 +161,7 @@ async def copy(
         filter=filter_of(key, value, headers, fields),
         key_decoding=decoding_of(key_format),
         value_decoding=decoding_of(value_format),
+        stable_only=stable_only,
     )
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
     if translate:

@@ -27,7 +27,7 @@ StartOption = Annotated[
 UntilOption = Annotated[
     str | None,
     typer.Option(
-        "--until", metavar="POSITION", help="Stop before this offset or time", rich_help_panel=_RANGE
+        "--until", metavar="POSITION", help="Only records before this offset or time", rich_help_panel=_RANGE
     ),
 ]
 LastOption = Annotated[
@@ -47,6 +47,14 @@ PartitionsOption = Annotated[
         "-p",
         metavar="INDEXES",
         help="Only these partitions, like 0 or 0,1 or 4-7; can be repeated",
+        rich_help_panel=_RANGE,
+    ),
+]
+StableOption = Annotated[
+    bool,
+    typer.Option(
+        "--stable-only",
+        help="Stop before an open transaction, instead of waiting up to 70 s for it",
         rich_help_panel=_RANGE,
     ),
 ]
@@ -102,6 +110,12 @@ KeyFormatOption = Annotated[
         metavar="FORMAT",
         help="The format of keys, with the same choices as --format",
         rich_help_panel=_DECODING,
+    ),
+]
+SkipOption = Annotated[
+    bool,
+    typer.Option(
+        "--skip-undecodable", help="Skip records that the filter cannot decode", rich_help_panel=_DECODING
     ),
 ]
 AgainOption = Annotated[

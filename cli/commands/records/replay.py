@@ -75,12 +75,14 @@ async def replay(
     last: options.LastOption = None,
     limit: options.LimitOption = None,
     partitions: options.PartitionsOption = None,
+    stable_only: options.StableOption = False,
     key: options.KeyOption = None,
     value: options.ValueOption = None,
     headers: options.HeadersOption = None,
     fields: options.FieldsOption = None,
     value_format: options.FormatOption = "auto",
     key_format: options.KeyFormatOption = "auto",
+    skip_undecodable: options.SkipOption = False,
     keep_partitions: _KeepPartitions = False,
     partitioner: options.PartitionerOption = None,
     keep_timestamps: _KeepTimestamps = False,
@@ -109,6 +111,8 @@ async def replay(
         filter=filter_of(key, value, headers, fields),
         key_decoding=decoding_of(key_format),
         value_decoding=decoding_of(value_format),
+        stable_only=stable_only,
+        skip_undecodable=skip_undecodable,
     )
     with session.progress("searching") as bar:
         plan = await plan_replay(

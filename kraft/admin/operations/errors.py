@@ -11,7 +11,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.shell_words import shell_safe
 from kraft.client.connections import failure_reason
 from kraft.client.errors import SecurityError, SettingsError
-from kraft.sdk.errors import DENIED, ClientError, UsageError
+from kraft.sdk.errors import DENIED, ClientError, OpenTransactionError, UsageError
 from kraft.sdk.schemas.errors import NoRegistryError, RegistryError
 from kraft.sdk.settings import ClientSettings
 
@@ -172,6 +172,10 @@ def explain_failure(error: Exception) -> OperationError:
             return OperationError(FailureKind.DENIED, _dotted(error.message), code=error.code)
         case RegistryError():
             return _of_registry(error)
+        case OpenTransactionError():
+            message = error.message.removeprefix("Cannot read to the end: ")
+            message = message.replace("stable_only=True", "--stable-only")
+            return OperationError(FailureKind.UNAVAILABLE, message, code=error.code)
         case ClientError():
             return OperationError(refusal(error.code).kind, error.message, code=error.code)
         case KafkaError():

@@ -106,6 +106,8 @@ class Fetcher:
         self.paused: set[TopicPartition] = set()
         """Partitions that are neither fetched nor taken. Their records are kept while memory allows."""
         self._held: set[TopicPartition] = set()
+        self.jumped_from: dict[TopicPartition, int] = {}
+        """The offset from which deleted or truncated records have last moved each position."""
         self.recreated: set[TopicPartition] = set()
         """Partitions whose topic was recreated after `add`. These partitions are not fetched."""
         self.moved: dict[TopicPartition, None] = {}
@@ -620,6 +622,7 @@ class Fetcher:
         if old is UNRESOLVED:
             _log.info("%s-%d starts at offset %d", *partition, new.offset)
         elif new.offset != old.offset and not self._quiet:
+            self.jumped_from[partition] = old.offset
             harm = (
                 "the records in between are skipped" if new.offset > old.offset else "the log was truncated"
             )

@@ -13,7 +13,7 @@ from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.arrow.column_types import ColumnType, UnfitDecimalError, column_type
 from kraft.sdk.arrow.own_avro import own_avro_array
 from kraft.sdk.arrow.parsing import parsed_array
-from kraft.sdk.arrow.raw_columns import RawColumns, Span, decoded_columns, raw_columns
+from kraft.sdk.arrow.raw_columns import RawColumns, Span, decoded_columns, raw_columns, spans_since
 from kraft.sdk.arrow.untyped import UNFIT, NamedArrays, inferred_columns, joined, without_empty_structs
 from kraft.sdk.errors import DeserializationError
 from kraft.sdk.reading.decoded import DecodedTopic, declared_types
@@ -52,6 +52,8 @@ class FrameBuilder:
     def __init__(self, source: RecordSource[Any, Any], *, headers: bool, decimal_scale: int) -> None:
         self._source = source
         self._has_headers = headers
+        self.since_ms: int | None = None
+        """Records with an earlier timestamp are left out, and are not decoded."""
         key_type, value_type = declared_types(source)
         self._key = column_type(key_type, decimal_scale)
         self._value = column_type(value_type, decimal_scale)
@@ -97,7 +99,8 @@ class FrameBuilder:
             return
         where = f"{partition.topic}-{partition.partition}"
         try:
-            self._chunks.setdefault(partition, []).append(self._chunk(partition, spans))
+            if self.since_ms is None or (spans := spans_since(spans, self.since_ms)):
+                self._chunks.setdefault(partition, []).append(self._chunk(partition, spans))
         except DeserializationError:
             raise
         except KafkaError as error:

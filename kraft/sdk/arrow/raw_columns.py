@@ -9,7 +9,7 @@ Batches that fail a check are left to the ordinary decoder, which names the faul
 
 from array import array
 from collections.abc import Iterable, Sequence
-from itertools import chain
+from itertools import chain, groupby
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -60,6 +60,21 @@ def raw_columns(spans: Sequence[Span]) -> RawColumns:
             for field_values, kind in zip(fields, _KINDS, strict=False)
         )
     )
+
+
+def spans_since(spans: list[Span], since_ms: int) -> list[Span]:
+    """The parts of the spans whose records have at least this timestamp."""
+    is_recent = pc.greater_equal(raw_columns(spans).timestamps, pa.scalar(since_ms, pa.int64()))
+    if not is_recent.false_count:
+        return spans
+    flags = iter(is_recent.to_pylist())
+    kept = []
+    for batch, wanted in spans:
+        for is_kept, run in groupby(wanted, lambda _: next(flags)):
+            if is_kept:
+                indexes = list(run)
+                kept.append((batch, range(indexes[0], indexes[-1] + 1)))
+    return kept
 
 
 def decoded_columns(spans: Iterable[Span]) -> Iterable[Columns]:

@@ -114,7 +114,11 @@ class RecordFlow[K, V]:
         # Positions also move without a record: past transaction markers, and by `auto_offset_reset`.
         for partition, offset in feed.handout.moved_positions(busy).items():
             self.finish(partition, offset)
-        return not await self._is_at_end()
+        if await self._is_at_end():
+            return False
+        if self._ends and not any(partition in busy for partition in self._ends):
+            await self._end_offsets.check_transactions()
+        return True
 
     def _poll_size(self) -> int:
         """The number of records that the flow wants at once."""

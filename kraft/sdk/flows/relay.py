@@ -332,4 +332,4 @@ def relay_beside[K, V](runtime: ClientRuntime, feed: RecordFeed[K, V], options: 
         relays = DelayRelays(runtime)
         relays.follow(lambda: feed.topic_names)
         feed.companions.push_async_callback(relays.close)
-        feed.before_end = lambda: await_due(runtime, feed.consumer.topics.names, feed.cleanup_timeout)
+        feed.before_end = lambda: await_due(runtime, feed.consumer.topics.names)

@@ -22,6 +22,7 @@ from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_transient, unique_id
 from kraft.sdk.outgoing import EncodedRecord, HeadersLike
 from kraft.sdk.queues.priority_sending import PrioritySending
+from kraft.sdk.reading.own_transactions import owned_by_caller
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import TypedTopic
 
@@ -146,7 +147,8 @@ class TransactionPool:
             transaction = _DirectTransaction(self._runtime, writer)
             try:
                 try:
-                    yield transaction
+                    with owned_by_caller(writer.producer):
+                        yield transaction
                 finally:
                     await transaction.end()
                 telemetry = self._runtime.telemetry

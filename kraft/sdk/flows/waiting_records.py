@@ -12,7 +12,14 @@ from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.sharing.priorities import split_priority
-from kraft.sdk.errors import ClientClosedError, UnknownTopicError, UsageError, explained
+from kraft.sdk.errors import (
+    DENIED,
+    ClientClosedError,
+    UnknownTopicError,
+    UnreachableError,
+    UsageError,
+    explained,
+)
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, unwrapped, with_delay_topics
 from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.outgoing import RecordMetadata
@@ -114,11 +121,8 @@ async def _record_at(
     return None
 
 
-async def await_due(runtime: ClientRuntime, topics: Sequence[str], marker_timeout: float) -> None:
-    """Wait until the relays have delivered the records that are due now. A failure is only logged.
-
-    Each topic's open transactions then get `marker_timeout` seconds to end.
-    """
+async def await_due(runtime: ClientRuntime, topics: Sequence[str]) -> None:
+    """Wait until the relays have delivered the records that are due now; raises UnreachableError."""
     now_ms = runtime.clock_ms()
     delayed = []
     with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
@@ -126,17 +130,19 @@ async def await_due(runtime: ClientRuntime, topics: Sequence[str], marker_timeou
     for topic in delayed:
         try:
             await _await_tombstones(runtime, topic, now_ms)
-            # The markers of a transaction reach its partitions at different times.
-            with suppress(TimeoutError):  # another producer's transaction may stay open
-                async with asyncio.timeout(marker_timeout):
-                    count = await runtime.partition_count(topic)
-                    partitions = [TopicPartition(topic, index) for index in range(count)]
-                    await _await_stable(runtime, await _ends(runtime, partitions, committed_only=False))
         except ClientClosedError:
             raise
-        except (KafkaError, TimeoutError, *CONNECTION_FAILURES) as error:
-            reason = "no relay delivers them" if isinstance(error, TimeoutError) else error
-            _log.warning("until_end leaves out delayed records of %s that are due: %s", topic, reason)
+        except UnknownTopicError:
+            continue
+        except (KafkaError, *CONNECTION_FAILURES) as error:
+            if isinstance(error, KafkaError) and error.code in DENIED:
+                _log.warning("until_end cannot wait for the delayed records of %s: %s", topic, error)
+                continue
+            reason = "no relay delivers them" if isinstance(error, TimeoutError) else str(error).rstrip(".")
+            raise UnreachableError(
+                f"Cannot read to the end: delayed records of {topic} are due, but {reason}. See the log of "
+                "the relays, or pass deliver_delayed=False to leave these records out."
+            ) from error
 
 
 async def _await_tombstones(runtime: ClientRuntime, topic: str, now_ms: int) -> None:

@@ -241,18 +241,19 @@ class TaskFeed[K, V]:
         await self._watch.look()
         topics = list(self._topics.ranks)
         if self._options.get("deliver_delayed", True):
-            await await_due(self.runtime, topics, cleanup_timeout(self.settings))
+            await await_due(self.runtime, topics)
         known = self.runtime.cluster.topics  # a priority topic may have been deleted
-        ends = {
-            topic: await find_ends(self.runtime, topic)
+        stable_only = self._options.get("stable_only", False)
+        uncommitted = self.settings.get("isolation_level") == "read_uncommitted"
+        ends = [
+            await find_ends(self.runtime, topic, stable_only=stable_only, uncommitted=uncommitted)
             for topic in topics
             if topic in self.topic_names or topic in known
-        }
+        ]
 
         async def watch() -> None:
             try:
-                for topic, offsets in ends.items():
-                    await await_ends(member, topic, offsets, starts_at_first=self.group.starts_at_first)
+                await await_ends(member, ends, starts_at_first=self.group.starts_at_first)
             except KafkaError as error:
                 self.fail(error)
             self.stop()

@@ -27,6 +27,7 @@ class QueueOptions(TypedDict, total=False):
     - `isolation_level` is "read_committed" by default.
     - `configure=False` leaves all settings of the group to the cluster's operator.
     - `until_end` ends the queue when the group has finished the tasks that exist when the queue opens.
+    - `stable_only` lets `until_end` leave out the tasks behind open transactions, as in `read`.
     - `deliver_delayed=False` leaves the delivery of the topic's delayed records to other clients.
     - `priorities` lists priorities whose topics the queue creates when it opens. The queue takes the tasks of
       all other priorities too, but needs up to 2 s to find a new priority's topic.
@@ -44,6 +45,7 @@ class QueueOptions(TypedDict, total=False):
     isolation_level: Literal["read_committed", "read_uncommitted"]
     configure: bool
     until_end: bool
+    stable_only: bool
     deliver_delayed: bool
     priorities: Collection[int]
     order: Literal["in_turn", "strict"]

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
-from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
+from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.sdk.errors import CommitFailedError, UnreachableError, explained
 from kraft.sdk.reading.feed import RecordFeed
+from kraft.sdk.reading.open_transactions import held_back, latest_offsets, require_stable, wait_deadline
+from kraft.sdk.reading.own_transactions import refuse_own_transaction
 from kraft.sdk.runtime import ClientRuntime
 
 CHECK_INTERVAL = 0.05
@@ -21,9 +23,15 @@ class EndOffsets[K, V]:
         self._runtime = runtime
         self._feed = feed
         self._topic_ids: dict[str, bytes] = {}
+        self._held: dict[TopicPartition, int] = {}
+        """The last stable offset of each partition in which a transaction was open before the end."""
+        self._deadline = 0.0
 
     async def find(self) -> dict[TopicPartition, int]:
-        """Ask for the present end offsets; raises UnknownTopicError or UnreachableError."""
+        """Ask for the present end offsets; raises UnknownTopicError or UnreachableError.
+
+        Raises OpenTransactionError if the caller's own transaction keeps the feed from reaching them.
+        """
         before_end = self._feed.before_end
         self._feed.before_end = None
         if before_end is not None:
@@ -53,12 +61,33 @@ class EndOffsets[K, V]:
             for index in range(await self._runtime.partition_count(name))
             if chosen is None or index in chosen
         ]
+        cluster = self._runtime.cluster
         ids = self._feed.consumer.topics.ids(partitions)
-        with explained():
-            async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
-                found = await self._feed.consumer.fetcher.lookup.by_time(partitions, LATEST)
+        is_committed = self._feed.settings["isolation_level"] == "read_committed"
+        may_wait = is_committed and not self._feed.stable_only
+        if may_wait:
+            refuse_own_transaction(cluster, partitions)
+        ends = await latest_offsets(cluster, partitions, stable=is_committed and not may_wait)
+        if may_wait:
+            self._deadline = wait_deadline()
+            self._held |= await held_back(cluster, ends)
         self._topic_ids |= ids
-        return {partition: end.offset for partition, end in found.items()}
+        return ends
+
+    async def wait_until_stable(self) -> None:
+        """Wait until no open transaction lies before the ends; raises OpenTransactionError."""
+        ends = {partition: end for partition, end in self.offsets.items() if partition in self._held}
+        await require_stable(self._runtime.cluster, ends, self._deadline)
+        self._held.clear()
+
+    async def check_transactions(self) -> None:
+        """Raise OpenTransactionError if the wait is over, and the feed has read all that it can read."""
+        if not self._held or asyncio.get_running_loop().time() < self._deadline:
+            return
+        readable = self.offsets | self._held
+        positions = self._feed.handout.positions()
+        if all(at >= readable.get(partition, 0) for partition, at in positions.items()):
+            await self.wait_until_stable()
 
     def reached(self) -> set[TopicPartition]:
         """The assigned partitions that need no further fetch."""
@@ -124,7 +153,12 @@ class FeedUntilEnd[K, V]:
         if handout.ready or handout.waiting:
             self._flowing_since = None if has_surplus else refreshed_at
             return True
-        return await self.fill(max_wait, max_records) if is_flowing else not await self._is_at_end()
+        if is_flowing:
+            return await self.fill(max_wait, max_records)
+        if await self._is_at_end():
+            return False
+        await self.ends.check_transactions()
+        return True
 
     async def _is_at_end(self) -> bool:
         """Whether this reader has read its partitions, and its group has committed the other partitions."""

@@ -103,6 +103,7 @@ class RecordFeed[K, V]:
         self.member: ReadingMember[K, V] | None = None
         self.consumer: GroupConsumer | TopicConsumer
         self.indexes = options.get("partitions")
+        self.stable_only = options.get("stable_only", False)
         if "group_id" in settings:
             self.member = ReadingMember(runtime.cluster, topics, settings, topic_named)
             self.consumer = self.member.consumer

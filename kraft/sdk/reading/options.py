@@ -34,6 +34,7 @@ class ProcessOptions(ConsumerSettings, total=False):
     backoff: Duration | Callable[[int], Duration]
     dead_letter: str | None
     deliver_delayed: bool
+    stable_only: bool
 
 
 class ReadOptions(ProcessOptions, total=False):
@@ -43,6 +44,8 @@ class ReadOptions(ProcessOptions, total=False):
     - `partitions` selects partition numbers, without a group.
     - `until_end` ends the iteration after the records that exist when the reader opens. A `for` loop over
       such a reader needs no `with` block. With a group, the end of the block or of that loop commits.
+    - `stable_only` lets `until_end` stop before each partition's first open transaction. By default, the
+      reader waits up to 70 s for such transactions, and then raises OpenTransactionError.
     - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError. By default, only a
       background handler waits: after its start, and with a lazy client also at its start.
     - `on_assigned` runs before the first record of new partitions, and may seek.

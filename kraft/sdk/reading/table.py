@@ -30,13 +30,12 @@ class AsyncTable[K, V](TableMapping[K, V]):
     cannot follow its topic any longer raises the reason at each use. A closed table keeps its last contents.
     """
 
-    def __init__(self, topic: TypedTopic[K, V]) -> None:
+    def __init__(self, topic: TypedTopic[K, V], *, stable_only: bool = False) -> None:
         super().__init__(LatestRecords(topic))
         self._topic = topic
         self._runtime = topic.runtime
-        self._feed = RecordFeed(
-            topic.runtime, [topic.name], lambda _: topic, whole_topic_options(), auxiliary=True
-        )
+        options = whole_topic_options(stable_only=stable_only)
+        self._feed = RecordFeed(topic.runtime, [topic.name], lambda _: topic, options, auxiliary=True)
         self._following: asyncio.Task[None] | None = None
         self._advanced = asyncio.Event()
         self._waiting = 0
@@ -67,7 +66,8 @@ class AsyncTable[K, V](TableMapping[K, V]):
     async def catch_up(self) -> None:
         """Wait until the table has all records that the topic has now, such as those of your own `send`.
 
-        Raises UnreachableError if no missing record arrives for `request_timeout_ms`.
+        Raises UnreachableError if no missing record arrives for `request_timeout_ms`, and
+        OpenTransactionError if a transaction stays open.
         """
         await self._read_to_end()
 
@@ -87,6 +87,7 @@ class AsyncTable[K, V](TableMapping[K, V]):
             with explained():
                 await self._feed.consumer.topics.refresh()  # another client may have added partitions
             await ends.find()
+            await ends.wait_until_stable()
             await ends.while_advancing(arrive)
         finally:
             self._waiting -= 1

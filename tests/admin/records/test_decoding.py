@@ -184,16 +184,18 @@ async def test_consume_filters_all_formats_of_a_real_registry(cli, target, name,
     assert output.stdout == '{"file_name":"b"}\n' * 3
 
 
-async def test_a_filter_reports_the_values_that_it_cannot_decode(cli, target, name, small):
+async def test_a_filter_fails_on_the_values_that_it_cannot_decode(cli, target, name, small):
     await fill(target, name, [RecordDraft(prefix_of(1) + b"\x0e")])
-    for command, status in (
-        ("consume --exit", 1),
-        (f"replay --to {name}", 0),
-        (f"copy --as {name}-2 --execute --skip-undecodable", 0),
+    for command in (
+        "consume --exit",
+        f"replay --to {name}",
+        f"copy --as {name}-2 --execute",
     ):
-        output = await cli.run(f"{command} {name} --field id=7 -X {REGISTRY_URL}={small.url}", status=status)
-        assert "the filter may miss records: schema 1: the registry does not have" in output.stderr
-    page = await find_records(target, RecordQuery(name, filter=RecordFilter(fields=("id=7",))))
+        line = f"{command} {name} --field id=7 -X {REGISTRY_URL}={small.url}"
+        for output in (await cli.run(line, status=1), await cli.run(line, "--skip-undecodable")):
+            assert "the filter may miss records: schema 1: the registry does not have" in output.stderr
+    query = RecordQuery(name, filter=RecordFilter(fields=("id=7",)), skip_undecodable=True)
+    page = await find_records(target, query)
     assert REGISTRY_URL in page.notes[0]
 
 

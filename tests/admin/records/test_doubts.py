@@ -105,7 +105,6 @@ async def test_a_condition_without_effect_is_named(cli, target, name):
         "--field n=>1": "compares n with the literal text '>1'",
         "--header source!=web": "no searched record has the header 'source!'",
         "--value n>1": "not as a condition on a field",
-        f"--until {EPOCH}": "write a time like",
         "--from 2 --until 1": "the range is empty",
         "--from -1 --until -2": "the range is empty",
     }

@@ -19,13 +19,13 @@ from tests.admin.records.stored import EPOCH, contents, create_placed, fill, num
 from tests.waiting import until
 
 
-async def test_records_that_are_deleted_during_a_search_are_named(cli, target, name):
+async def test_records_that_are_deleted_during_a_search_make_it_fail(cli, target, name):
     await fill(target, name, numbered(range(3)))
     async with aclosing(search_records(target, RecordQuery(name))) as steps:
         await anext(steps)
         await cli.run(f"topics truncate {name} --execute")
-        *_, last = [step async for step in steps]
-    assert last.notes == (f"offsets 0 to 2 of {name}-0 were deleted before they were read",)
+        with pytest.raises(OperationError, match=f"offsets 0 to 2 of {name}-0 were deleted before they were"):
+            [step async for step in steps]
 
 
 async def test_a_replay_fails_if_previewed_records_have_vanished(target, name):

@@ -70,11 +70,12 @@ async def test_markers_and_aborted_records_are_neither_shown_nor_counted(target,
         assert numbers(await find_records(target, RecordQuery(name))) == [0, 1, 2]
         producer.begin()
         await (await producer.send(name, b"", key=b"k40"))
-        page = await find_records(target, RecordQuery(name, last=2))
+        page = await find_records(target, RecordQuery(name, last=2, stable_only=True))
         assert numbers(page) == [1, 2]
         assert page.notes == (f"an open transaction hides {name}-0 from offset 43 on",)
         for stop, notes in (("43", ()), ("44", page.notes), ("2100-01-01T00:00:00Z", page.notes)):
-            assert (await find_records(target, RecordQuery(name, until=parse_position(stop)))).notes == notes
+            query = RecordQuery(name, until=parse_position(stop), stable_only=True)
+            assert (await find_records(target, query)).notes == notes
         assert numbers(await find_records(target, RecordQuery(name, last=2, uncommitted=True))) == [39, 40]
 
 

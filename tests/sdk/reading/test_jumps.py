@@ -8,6 +8,7 @@ import pytest
 import kraft
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest
+from kraft.sdk.reading.whole_topic import read_whole
 from tests.sdk.reading.steps import Numbers, take
 from tests.waiting import PATIENCE
 
@@ -51,3 +52,17 @@ async def test_a_deleted_topic_is_logged(numbers: Numbers, caplog) -> None:
         while records.assignment:
             await records.poll(0.05)
     assert f"topic {numbers.name} was deleted: its unread records are gone" in caplog.text
+
+
+async def test_a_whole_topic_has_no_hole(bootstrap: str, name: str) -> None:
+    def take_and_delete(_batch: object) -> None:
+        with kraft.sync.connect(bootstrap) as other:
+            other._loop.call(delete_before, other.topic(name).twin, 19)
+
+    async with kraft.connect(bootstrap, max_partition_fetch_bytes=1, fetch_max_bytes=1) as k:
+        topic = k.topic(name, value=int)
+        await topic.create(partitions=1)
+        for number in range(20):
+            await topic.send(number)
+        with pytest.raises(kraft.KafkaError, match=f"{name}-0 has lost records during the read"):
+            await read_whole(topic, take_and_delete, stable_only=False)

@@ -1,14 +1,18 @@
 """Readers that end after the records of their start, and the values of a whole topic."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from itertools import count
 
 import pytest
 
 import kraft
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
+from kraft.sdk.reading import open_transactions
 from kraft.testing import Simulation, simulated
 from tests.sdk.reading.steps import Numbers, stored, take
-from tests.waiting import PATIENCE, until
+from tests.waiting import PATIENCE, eventually
 
 calm = simulated(histories=1, brokers=1, faults=(), timeout=600)
 
@@ -58,8 +62,7 @@ async def test_values_pass_markers_and_ignore_the_group_of_the_client(
                 await tx.send(topic, 99, partition=0)
                 await topic.send(10, partition=0)
                 raise LookupError
-        values = await until(topic.values, lambda values: values != [*range(10), -1])  # the abort marker
-        assert values == [*range(11), -1]
+        assert await topic.values() == [*range(11), -1]
     assert await stored(numbers) is None
 
 
@@ -115,3 +118,64 @@ async def test_a_member_takes_over_from_a_stuck_member(sim: Simulation) -> None:
         async with topic.read(group="jobs", enable_auto_commit=False) as stuck:
             await take(stuck, 1)
             assert sorted(await rest(topic.read(group="jobs", until_end=True))) == list(range(20))
+
+
+async def test_a_read_inside_the_callers_own_transaction_fails_at_once(
+    bootstrap: str, numbers: Numbers
+) -> None:
+    async with kraft.connect(bootstrap) as k, k.transaction() as tx:
+        await tx.send(k.topic(numbers.name, value=int), 10, partition=0)
+        for read in (numbers.values, numbers.table, lambda: rest(numbers.read(until_end=True))):
+            with pytest.raises(kraft.OpenTransactionError, match=f"your own .* {numbers.name}-0"):
+                await read()
+        assert await numbers.values(stable_only=True) == list(range(10))
+        assert await rest(numbers.read(until_end=True, partitions=[1])) == []
+    assert await numbers.values() == list(range(11))
+
+
+def test_a_blocking_read_fails_at_once_only_on_the_thread_of_the_transaction(
+    bootstrap: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(open_transactions, "TRANSACTION_WAIT", 0.05)
+    with kraft.sync.connect(bootstrap) as k, ThreadPoolExecutor(1) as other:
+        topic = k.topic(name, value=int)
+        topic.create(partitions=1)
+        with k.transaction() as tx:
+            tx.send(topic, 1)
+            with pytest.raises(kraft.OpenTransactionError, match="your own"):
+                topic.values()
+            failure = eventually(lambda: other.submit(topic.values).exception())
+            assert "from offset 0" in str(failure)
+        monkeypatch.undo()
+        assert topic.values() == [1]
+
+
+@pytest.mark.cluster
+@calm
+async def test_a_read_outlasts_the_transaction_of_a_dead_producer(sim: Simulation) -> None:
+    async def tasks(topic: Numbers, **options: bool) -> list[int]:
+        found: list[int] = []
+        async with topic.queue(f"queue-{next(queues)}", until_end=True, **options) as queue:
+            await queue.handle(lambda task: found.append(task.value))
+        return found
+
+    async def begin(timeout: float) -> None:
+        producer = TransactionalProducer(k.runtime.cluster, "dead", transactions=TransactionOptions(timeout))
+        await producer.init()
+        producer.begin()
+        await (await producer.send("numbers", b"-1", partition=0))
+        await producer.close()
+
+    queues = count()
+    async with kraft.connect("localhost:9092") as k:
+        topic = k.topic("numbers", value=int, key=str)
+        await topic.create(partitions=1)
+        await begin(timeout=60)
+        await topic.send(1)
+        assert await asyncio.gather(topic.values(), tasks(topic)) == [[1], [1]]
+        await begin(timeout=900)
+        await topic.send(2)
+        for read in (topic.values(), tasks(topic)):
+            with pytest.raises(kraft.OpenTransactionError, match="'dead' holds back numbers-0 from offset 3"):
+                await read
+        assert await tasks(topic, stable_only=True) == [1]

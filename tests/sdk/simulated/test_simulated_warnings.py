@@ -277,7 +277,7 @@ async def test_a_recreated_topic_is_reported_once(sim: Simulation, warned: Warne
 
 
 @healthy
-async def test_a_due_record_that_is_refused_is_left_out_until_it_is_accepted(sim, warned: Warned) -> None:
+async def test_a_due_record_that_is_refused_fails_a_job_until_it_is_accepted(sim, warned: Warned) -> None:
     async def read_to_end() -> str:
         async with kraft.connect(ADDRESS) as reading:  # a refused record waits for the next relay
             async for _ in reading.topic("orders").read(until_end=True):
@@ -290,9 +290,9 @@ async def test_a_due_record_that_is_refused_is_left_out_until_it_is_accepted(sim
         async with kraft.connect(ADDRESS) as sending:
             await sending.topic("orders").send(b"without a key", after=1)
         await sim.elapse(2)
-        text = await read_to_end()
-        assert "is not delivered" in text
-        assert "until_end leaves out delayed records of orders that are due" in text
+        with pytest.raises(kraft.UnreachableError, match="delayed records of orders are due"):
+            await read_to_end()
+        assert "is not delivered" in warned()
         await alter_configs(k.runtime.cluster, TOPIC, "orders", {"cleanup.policy": "delete"})
         await sim.elapse(1)
         assert (await read_to_end(), await sim.values(orders)) == ("", [b"without a key"])

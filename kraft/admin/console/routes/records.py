@@ -80,6 +80,8 @@ class RecordSelection(_Decoded, frozen=True, kw_only=True):
     header: Annotated[_Conditions, Meta(description="`name`, `name=value` or `name~part`.")] = ()
     field: Annotated[_Conditions, Meta(description="A JSON field, like `items[0].price>=3`.")] = ()
     uncommitted: bool = False
+    stable_only: Annotated[bool, Meta(description="Do not wait for open transactions.")] = False
+    skip_undecodable: Annotated[bool, Meta(description="Skip what the filter cannot decode.")] = False
     cursor: Annotated[str, Meta(max_length=100_000, description="Continues an earlier search.")] | None = None
 
     def query(self) -> RecordQuery:
@@ -95,6 +97,8 @@ class RecordSelection(_Decoded, frozen=True, kw_only=True):
             key_decoding=Decoding(self.key_format),
             value_decoding=Decoding(self.value_format),
             uncommitted=self.uncommitted,
+            stable_only=self.stable_only,
+            skip_undecodable=self.skip_undecodable,
             cursor=self.cursor,
         )
 

@@ -16,6 +16,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.sdk.reading.open_transactions import TRANSACTION_WAIT
 from kraft.system.extras import how_to_get
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ _NAMING: Final = (
 _ALLOWING: Final = "To get the result nevertheless, add --allow-incomplete, or allow_incomplete=True."
 
 
-DEFAULT_WAIT: Final = 5.0
+DEFAULT_WAIT: Final = TRANSACTION_WAIT
 """Seconds for which a query waits for open transactions."""
 OnProgress = Callable[[int, int], None]
 """Gets the number of offsets that have been read, and their total."""
@@ -41,6 +42,14 @@ class QueryResult(NamedTuple):
 
     table: pa.Table
     warnings: Sequence[str]
+
+
+class _Reading(NamedTuple):
+    """The keywords of `run_query`."""
+
+    wait: float
+    stable_only: bool
+    on_progress: OnProgress
 
 
 def require_libraries() -> None:
@@ -55,6 +64,7 @@ async def run_query(
     *,
     wait: float = DEFAULT_WAIT,
     allow_incomplete: bool = False,
+    stable_only: bool = False,
     on_progress: OnProgress = lambda *_: None,
 ) -> QueryResult:
     """The result, with all records that are committed now. Raises OperationError.
@@ -63,10 +73,11 @@ async def run_query(
     """
     from kraft.iceberg.files import MissingFileError
 
+    reading = _Reading(wait, stable_only, on_progress)
     with suppress(MissingFileError):  # a restored table may have moved to its own folder during the query
-        return await _attempt(target, text, wait, on_progress, allow_incomplete=allow_incomplete)
+        return await _attempt(target, text, reading, allow_incomplete=allow_incomplete)
     try:
-        return await _attempt(target, text, wait, on_progress, allow_incomplete=allow_incomplete)
+        return await _attempt(target, text, reading, allow_incomplete=allow_incomplete)
     except MissingFileError as error:
         advice = (
             "Try again. If a file is permanently lost, restore the topic from an earlier point. "
@@ -75,9 +86,7 @@ async def run_query(
         raise OperationError(FailureKind.UNAVAILABLE, str(error), advice) from None
 
 
-async def _attempt(
-    target: Target, text: str, wait: float, on_progress: OnProgress, *, allow_incomplete: bool
-) -> QueryResult:
+async def _attempt(target: Target, text: str, reading: _Reading, *, allow_incomplete: bool) -> QueryResult:
     from kraft.iceberg.reading import TableError
     from kraft.iceberg.scratch import ScratchFolder, remove_abandoned_folders
     from kraft.iceberg.sql import Query
@@ -91,7 +100,7 @@ async def _attempt(
             names = query.named_tables()
             named = _topics_of(names, topics)
             needed = {topic.name: topic for _, topic in named}.values()
-            rows, warnings = await _read_topics(target, needed, scratch.path, wait, on_progress)
+            rows, warnings = await _read_topics(target, needed, scratch.path, reading)
             captured = [name for name in rows if rows[name].settings.opens_envelopes]
             mistakes, _ = await check_connectors(target, topics, captured)
             warnings += (f"the rows may differ from their source: {line}" for line in mistakes)
@@ -114,7 +123,7 @@ async def _attempt(
 
 
 async def _read_topics(
-    target: Target, topics: Collection[CachedTopic], scratch: Path, wait: float, on_progress: OnProgress
+    target: Target, topics: Collection[CachedTopic], scratch: Path, reading: _Reading
 ) -> tuple[dict[str, TopicRows], list[str]]:
     """The rows of all topics at one moment, and warnings."""
     from kraft.iceberg.gathering import TopicRows
@@ -138,13 +147,13 @@ async def _read_topics(
     for name, number in starts:
         if cluster.known_leader(name, number) is None:
             raise TableError(f"{name}-{number} has no leader")
-    moment, warnings = await fix_moment(cluster, list(starts), wait)
+    moment, warnings = await fix_moment(cluster, list(starts), reading.wait, stable_only=reading.stable_only)
     unread = {key: max(0, moment.ends[key] - start) for key, start in starts.items()}
     total = sum(unread.values())
 
     def on_read(key: TopicPartition, offset: int) -> None:
         unread[key] = max(0, moment.ends[key] - offset)
-        on_progress(total - sum(unread.values()), total)
+        reading.on_progress(total - sum(unread.values()), total)
 
     for topic in topics:
         reader = MomentReader(cluster, topic, RowDecoder(topic.name, target.registry), moment, on_read)
@@ -155,6 +164,12 @@ async def _read_topics(
         progress = rows[topic.name].draft.progress
         if progress.gaps:
             rows[topic.name].doubts.append(gap_line(topic.name, progress.gaps))
+    if moment.doubt and any(topic_rows.draft.progress.has_transactions for topic_rows in rows.values()):
+        reason = f"the result may have only a part of a recent transaction: {moment.doubt}"
+        if not reading.stable_only:
+            advice = "Run the query again, or accept that with --stable-only."
+            raise OperationError(FailureKind.UNAVAILABLE, reason, advice)
+        warnings.append(reason)
     return rows, warnings
 
 

@@ -48,9 +48,8 @@ async def set_aside(target: Target, topic: str, ranges: Mapping[int, range]) -> 
             cursor = format_cursor(ranges)
             if cursor is None:
                 break
-            scan = await TopicScan.prepare(
-                target, RecordQuery(topic, cursor=cursor, uncommitted=is_undecided)
-            )
+            query = RecordQuery(topic, cursor=cursor, uncommitted=is_undecided, stable_only=not is_undecided)
+            scan = await TopicScan.prepare(target, query)
             require_online(topic, scan.resolved.offline)
             async with aclosing(scan.matches()) as steps:
                 async for matches in steps:

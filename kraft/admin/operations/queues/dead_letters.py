@@ -69,12 +69,13 @@ class DeadLetter(msgspec.Struct, frozen=True):
 
 
 class DeadLetterPage(msgspec.Struct, frozen=True):
-    """The latest dead letters of a queue, oldest first. `notes` explain unread records."""
+    """The latest dead letters of a queue, oldest first."""
 
     queue: str
     topic: str
     letters: tuple[DeadLetter, ...]
-    notes: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+    """Always empty. Scripts for earlier releases may read this field."""
 
 
 class LetterReplay(msgspec.Struct, frozen=True):
@@ -124,7 +125,7 @@ async def latest_dead_letters(target: Target, queue: str, last: int, max_text: i
     own = RecordFilter(headers=(f"{GROUP_HEADER}={queue}",))
     page = await find_records(target, RecordQuery(topic, last=last, filter=own, max_text=max_text))
     records = await ReplayedFlags(target).set_in(page.records)
-    return DeadLetterPage(queue, topic, tuple(map(_dead_letter, records)), page.notes if page.offline else ())
+    return DeadLetterPage(queue, topic, tuple(map(_dead_letter, records)))
 
 
 def _dead_letter(record: FoundRecord) -> DeadLetter:

@@ -310,3 +310,4 @@ async def export_records(target: Target, query: RecordQuery) -> AsyncGenerator[b
             if matches:
                 pairs = zip(await scan.decoder.decode(matches), matches, strict=True)
                 yield b"".join(format_line(found, stored) + b"\n" for found, (_, stored) in pairs)
+    scan.require_complete()

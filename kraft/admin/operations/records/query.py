@@ -11,12 +11,13 @@ from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.units import is_meant_as_time, parse_time_ms
 
 MAX_LAST: Final = 1_000_000
+ALL_TIMES: Final = range(-(2**63), 2**63)
 
 
 class RecordPosition(msgspec.Struct, frozen=True):
-    """A position in each partition. A time (ms) stands for the first record at or after that time.
+    """A bound of a range in each partition. `before_end` counts offsets back from the partition's end.
 
-    `before_end` counts offsets back from the partition's end.
+    A time (ms) is a condition on each record's timestamp, since timestamps need not be sorted.
     """
 
     kind: Literal["beginning", "end", "offset", "time", "before_end"]
@@ -119,12 +120,24 @@ class RecordQuery(msgspec.Struct, frozen=True):
     value_decoding: Decoding = Decoding()
     uncommitted: bool = False
     """Includes the records of open and aborted transactions."""
+    stable_only: bool = False
+    """Ends before each partition's first open transaction, and does not wait for that transaction."""
+    skip_undecodable: bool = False
+    """Takes a record that the filter cannot decode for no match, instead of failing."""
     max_text: int | None = None
     """The number of characters at which decoded text is cut."""
     max_seconds: float | None = None
     """The time after which the search stops, and leaves the rest to its cursor."""
     cursor: str | None = None
-    """Continues an earlier search, in place of `partitions`, `start` and `until`."""
+    """Continues an earlier search, in place of `partitions` and of the offsets of `start` and `until`."""
+
+    @property
+    def timestamps(self) -> range:
+        """The timestamps of the selected records."""
+        return range(
+            self.start.value if self.start.kind == "time" and self.start.value else ALL_TIMES.start,
+            self.until.value if self.until.kind == "time" else ALL_TIMES.stop,
+        )
 
     @property
     def is_backward(self) -> bool:
@@ -137,5 +150,7 @@ class RecordQuery(msgspec.Struct, frozen=True):
             raise invalid(f"cannot take the last {self.last} records", f"Ask for 1 to {MAX_LAST:,} records.")
         if self.limit is not None and self.limit < 1:
             raise invalid(f"the limit is {self.limit}", "Ask for one record or more.")
+        if self.uncommitted and self.stable_only:
+            raise invalid("open transactions cannot be both included and left out", "Choose one of the two.")
         if self.follow and self.until != END:
             raise invalid("a search with an end cannot follow new records", "Leave out one of the two.")

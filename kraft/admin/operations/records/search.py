@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.records.decoding.decoders import FoundRecord
-from kraft.admin.operations.records.query import Decoding, RecordPosition, RecordQuery
-from kraft.admin.operations.records.scanning.ranges import require_online
+from kraft.admin.operations.records.query import Decoding, RecordQuery
+from kraft.admin.operations.records.scanning.ranges import format_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan
 from kraft.admin.operations.target import Target
 
@@ -39,7 +39,10 @@ class SearchStep(msgspec.Struct, frozen=True):
 
 
 async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[SearchStep]:
-    """Yield matches as they are found, and steps without records in between. Use `contextlib.aclosing`."""
+    """Yield matches as they are found, and steps without records in between. Use `contextlib.aclosing`.
+
+    If a partition has no leader, the search fails after the records of the other partitions.
+    """
     scan = await TopicScan.prepare(target, query)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
@@ -55,6 +58,8 @@ async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[S
                 notes=scan.resolved.notes + scan.warnings,
                 offline=scan.resolved.offline,
             )
+    require_online(query.topic, scan.resolved.offline)
+    scan.require_complete()
 
 
 async def find_records(target: Target, query: RecordQuery) -> SearchStep:
@@ -76,13 +81,11 @@ async def read_record(
     value_decoding: Decoding = _AUTO,
 ) -> FoundRecord:
     """Read one whole record, even of an open or aborted transaction."""
-    start = RecordPosition("offset", offset)
-    until = RecordPosition("offset", offset + 1)
-    query = RecordQuery(topic, (partition,), start, until, limit=1, uncommitted=True)
+    cursor = format_cursor({partition: range(offset, offset + 1)})
+    query = RecordQuery(topic, limit=1, uncommitted=True, cursor=cursor)
     page = await find_records(
         target, replace(query, key_decoding=key_decoding, value_decoding=value_decoding)
     )
-    require_online(topic, page.offline)
     if not page.records:
         reason = f"{topic}-{partition} has no record at offset {offset}"
         raise OperationError(FailureKind.NOT_FOUND, reason, "Search from this offset for the next record.")

@@ -165,7 +165,9 @@ class WriteCheck:
 
     async def _search(self) -> _Sightings:
         limit = None if self._deleted else SAMPLE_RECORDS
-        query = RecordQuery(self._topic, newest_first=True, limit=limit, max_seconds=SEARCH_SECONDS)
+        query = RecordQuery(
+            self._topic, newest_first=True, limit=limit, max_seconds=SEARCH_SECONDS, stable_only=True
+        )
         scan = await TopicScan.prepare(self._target, query)
         seen = _Sightings()
         async with aclosing(scan.matches()) as steps:

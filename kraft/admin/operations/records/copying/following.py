@@ -158,8 +158,10 @@ class CopyFollower:
         try:
             existing = next(iter(await fetch_topics(self._receiver, [name])), None)
             planner = CopyPlanner(self._source, self._receiver, run.journal, self._options, self._promotions)
-            copy = await planner.plan(self._queries[name], name, existing)
-            # A later turn copies the records behind an open transaction.
+            query = self._queries[name]
+            if seconds != math.inf:  # a later turn copies the records behind an open transaction
+                query = replace(query, stable_only=True)
+            copy = await planner.plan(query, name, existing)
             run.note(*(note for note in copy.notes if seconds == math.inf or not note.startswith(HIDDEN)))
             is_complete = await run.copy(copy, seconds)
             await run.journal.catch_up()  # not before the copy, which ends the transaction of a killed run

@@ -103,6 +103,8 @@ class CopyJournal:
         self.carried_ends: dict[str, dict[int, int]] = {}
         """The destination's offset behind the last late record that the way back has found in its source."""
         self.written_at_ms: dict[str, int] = {}
+        self.from_ms: dict[str, int] = {}
+        self.passed_from_ms: dict[str, int] = {}
         self.announcements: dict[str, CopyCheckpoint] = {}
         """The last entry of each copy that has announced records, and has not stated their offsets."""
         self._target = target
@@ -139,7 +141,11 @@ class CopyJournal:
     async def read(self, on_entry: Callable[[str, CopyCheckpoint], None] | None = None) -> None:
         """Read the entries that have become visible since the previous call."""
         query = RecordQuery(
-            JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset), filter=RecordFilter(f"{ID_PREFIX}*")
+            JOURNAL_TOPIC,
+            partitions=(0,),
+            start=RecordPosition("offset", self._offset),
+            filter=RecordFilter(f"{ID_PREFIX}*"),
+            stable_only=True,
         )
         scan = await TopicScan.prepare(self._target, query)
         async with aclosing(scan.matches()) as steps:
@@ -159,6 +165,10 @@ class CopyJournal:
             return
         self.announcements.pop(key, None)
         self.starts.setdefault(key, entry.positions)
+        if entry.from_ms is not None:
+            self.from_ms.setdefault(key, entry.from_ms)
+        if (passed := entry.passed_from_ms) is not None:
+            self.passed_from_ms[key] = min(passed, self.passed_from_ms.get(key, passed))
         for partition, shared in (*entry.runs.items(), *entry.carried.items()):
             self.copied.setdefault(key, {}).setdefault(partition, OffsetSet()).add(shared)
         for partition, carried in entry.carried.items():

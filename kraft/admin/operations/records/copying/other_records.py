@@ -135,7 +135,7 @@ class OtherRecords:
     async def _first_record(self, key: PartitionKey, offsets: range) -> int | None:
         """The first offset with a committed record, or the first offset that an open transaction hides."""
         topic, partition = key
-        query = RecordQuery(topic, limit=1, cursor=format_cursor({partition: offsets}))
+        query = RecordQuery(topic, limit=1, stable_only=True, cursor=format_cursor({partition: offsets}))
         scan = await TopicScan.prepare(self._receiver, query)
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:

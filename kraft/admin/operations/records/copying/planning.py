@@ -21,6 +21,7 @@ from kraft.admin.operations.errors import FailureKind, OperationError, invalid, 
 from kraft.admin.operations.records.copying.deleted_records import notes_on_deleted
 from kraft.admin.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id
+from kraft.admin.operations.records.copying.time_ranges import resumed_query, trimmed_ranges
 from kraft.admin.operations.records.copying.topic_configs import (
     INHERITED_KEYS,
     configs_of_copy,
@@ -98,6 +99,8 @@ class TopicCopy(msgspec.Struct, frozen=True):
     """On the way back from a mirror, the offsets up to which both topics are equal."""
     leads_back: bool = False
     """Whether the receiving cluster is the source of a promoted mirror. The destination gets no markers."""
+    passed_from_ms: int | None = None
+    """The time of `until`, if the run passes later records, which no other run can then copy."""
 
 
 class CopyPlan(msgspec.Struct, frozen=True):
@@ -242,13 +245,17 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             create = None
             continuation = await self._continue(query, resolved, existing, way_back, leads_back=leads_back)
         resumes = continuation.positions is not None
-        left = ranges_after(continuation.ranges, continuation.positions or {})
+        if existing is not None and resumes:
+            query = resumed_query(query, self.journal, copy_id(topic, existing, query, way_back.offsets))
+        unread = ranges_after(continuation.ranges, continuation.positions or {})
+        left, passes_later = await trimmed_ranges(self.source, topic, query, unread)
 
         notes = list(continuation.notes)
         if way_back.doubt and not resumes:
             notes.append(f"all records are copied: {way_back.doubt}")
         if any(left.values()):
             notes += await self._notes_on_tombstones(query, continuation.written_at_ms)
+        ends = {index: max(end, resolved.ranges[index].stop) for index, end in resolved.ends.items()}
         return TopicCopy(
             query=replace(query, cursor=format_cursor(left)),
             topic_id=topic_id_of(topic),
@@ -258,9 +265,10 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             create=create,
             resumes=resumes,
             notes=(*resolved.notes, *(f"{name}: {note}" for note in notes)),
-            starts={partition: min(span.start, resolved.ends[partition]) for partition, span in left.items()},
+            starts={partition: min(span.start, ends[partition]) for partition, span in left.items()},
             promoted=way_back.offsets,
             leads_back=leads_back,
+            passed_from_ms=query.until.value if passes_later else None,
         )
 
     async def _continue(

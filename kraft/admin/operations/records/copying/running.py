@@ -45,6 +45,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import apply_topic_change, create_topic, plan_topic_change
 from kraft.admin.operations.topics.lookup import require_planned_topic
 from kraft.client.producing.outbox import ignore
+from kraft.sdk.reading.open_transactions import wait_deadline
 
 _FENCED: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
 _AT_LEAST_ONCE: Final = "an interrupted copy may repeat records"
@@ -82,6 +83,7 @@ async def apply_copy(
     run = CopyRun(source, receiver, plan, on_progress)
     with translated():
         await run.begin()
+        run.waits_until = wait_deadline()
         for copy in plan.topics:
             try:
                 await run.copy(copy)
@@ -116,6 +118,8 @@ class CopyRun:
         self.journal = CopyJournal(receiver)
         records = {copy.destination: 0 for copy in plan.topics}
         self.report = CopyReport(records, plan.transactions, notes=plan.warnings, problems=plan.problems)
+        self.waits_until: float | None = None
+        """The end of the wait for the source's open transactions, if all topics share one wait."""
         self._source = source
         self._receiver = receiver
         self._plan = plan
@@ -218,10 +222,15 @@ class CopyRun:
             equal = {
                 partition: [OffsetRun(0, 0, offset)] for partition, offset in copy.promoted.items() if offset
             }
-            await writer.store(CopyCheckpoint(copy.starts, equal))
+            start = copy.query.start
+            from_ms = start.value if start.kind == "time" else None
+            await writer.store(CopyCheckpoint(copy.starts, equal, from_ms=from_ms))
             await self.journal.catch_up()
         if key in self.journal.announcements:
             await writer.store(await self._interrupted_entry(copy, self.journal.announcements[key]))
+            await self.journal.catch_up()
+        if copy.passed_from_ms is not None:
+            await writer.store(CopyCheckpoint({}, {}, passed_from_ms=copy.passed_from_ms))
             await self.journal.catch_up()
         if copy.promoted:
             others = OtherRecords(self._receiver, exactly_once=self.report.exactly_once)
@@ -310,6 +319,7 @@ class CopyRun:
         scan = await TopicScan.prepare(self._source, replace(copy.query, cursor=format_cursor(ranges)))
         trail = CodecTrail()
         scan.trail = trail
+        scan.waits_until = self.waits_until or scan.waits_until
         require_online(copy.query.topic, scan.resolved.offline)
         name = copy.destination
         uncounted = copy.offsets

@@ -216,6 +216,7 @@ async def plan_replay(
             on_progress(scan)
             if found.count == query.limit:
                 break
+    scan.require_complete()
     choice = letters.choice(destinations)
     notes = scan.resolved.notes + scan.warnings + found.notes + await destinations.notes()
     if letters.marks == {}:

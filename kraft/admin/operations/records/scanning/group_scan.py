@@ -89,6 +89,7 @@ class GroupScan(TopicsScan):
                 auto_offset_reset="earliest" if query.start == BEGINNING else "latest",
                 isolation_level="read_uncommitted" if query.uncommitted else "read_committed",
                 deliver_delayed=False,
+                stable_only=query.stable_only,
             ) as reader:
                 # No poll takes more records than may still match, so no commit passes the limit.
                 while room := min(STEP_RECORDS, self._limit - self.matched):
@@ -97,6 +98,7 @@ class GroupScan(TopicsScan):
                         break
                     self._is_waiting |= not polled and bool(reader.assignment)
                     records = await self._matching(polled)
+                    self._require_complete()  # before a commit passes a record that the filter cannot decode
                     self.matched += len(records)
                     yield records
                     if not query.follow:  # an interrupted job would commit nothing

@@ -1,4 +1,4 @@
-r"""Applies a RecordFilter. A search for bytes rejects most values before they are parsed.
+r"""Applies a query's filter and times. A search for bytes rejects most values before they are parsed.
 
 JSON can spell a string in other bytes only with a backslash, as in `K\u00f6ln`. So only a value without a
 backslash is rejected by its bytes.
@@ -19,6 +19,7 @@ from kraft.admin.operations.errors import suggestion
 from kraft.admin.operations.records.decoding.decoders import RecordDecoder, key_payload, value_payload
 from kraft.admin.operations.records.decoding.group_records import translated_record
 from kraft.admin.operations.records.decoding.values import MALFORMED, plain_value
+from kraft.admin.operations.records.query import ALL_TIMES
 from kraft.admin.operations.records.scanning.fields import (
     FieldExpression,
     field_paths,
@@ -46,6 +47,7 @@ class RecordMatcher:
     def __init__(self, decoder: RecordDecoder) -> None:
         wanted = decoder.query.filter
         self._decoder = decoder
+        self._timestamps = decoder.query.timestamps
         self._key = None if wanted.key is None else _pattern(wanted.key)
         self._part = (wanted.value or "").encode()
         self._quoted_part = msgspec.json.encode(wanted.value or "")[1:-1]
@@ -103,6 +105,8 @@ class RecordMatcher:
 
     async def matches(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """The records that pass the filter."""
+        if (timestamps := self._timestamps) != ALL_TIMES:
+            records = [record for record in records if record.timestamp in timestamps]
         if digest := self._decoder.query.filter.key_sha256:
             records = [record for record in records if _has_digest(record.key, digest)]
         if not self._decoder.reads_groups:

@@ -34,6 +34,11 @@ class TimestampMerge:
                 )
         return {partition: offsets for partition, offsets in ranges.items() if offsets}
 
+    def extend(self, ranges: Mapping[int, range]) -> None:
+        """Go on with further offsets of partitions that have nothing left to read."""
+        self.unread |= ranges
+        self._reached |= dict.fromkeys(ranges, -math.inf)
+
     def add(
         self, partition: int, covered: range, matches: Sequence[DecodedRecord], reached: int | None
     ) -> None:

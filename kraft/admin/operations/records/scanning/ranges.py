@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.known_topics import known_topic
-from kraft.admin.operations.records.query import END, RecordPosition, RecordQuery
+from kraft.admin.operations.records.query import RecordPosition, RecordQuery
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import select_partitions
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, checked_offsets, list_offsets
@@ -23,6 +23,7 @@ class TopicRanges(NamedTuple):
     topic: CachedTopic
     ranges: dict[int, range]
     ends: dict[int, int]
+    """The offsets up to which a fetch can read at once. A range may reach further, behind a transaction."""
     offline: tuple[int, ...]
     notes: tuple[str, ...]
 
@@ -40,46 +41,67 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     offline = tuple(sorted(partition for _, partition in earliest.failures))
     # The high watermarks come first. A later stable offset can then be lower only by an open transaction.
     highs = await offsets_at(target, topic, online, LATEST)
-    ends = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
+    stable = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
+    stable = {partition: min(offset, highs[partition]) for partition, offset in stable.items()}
+    # A tail reads on from the stable offsets, and so needs no wait.
+    ends = stable if query.stable_only or query.follow else highs
 
-    async def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
-        if position.kind == "time":
-            found = await checked_offsets(target, [topic], max(0, position.value), earliest.offsets)
-            return {
-                partition: latest[partition] if offset < 0 else offset
-                for (_, partition), offset in found.items()
-            }
+    def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
         if position.kind == "before_end":
             return {partition: end - position.value for partition, end in latest.items()}
-        return latest if position == END else dict.fromkeys(online, position.value)
+        if position.kind in ("end", "time"):
+            return latest
+        return dict.fromkeys(online, position.value)
 
-    starts = await offsets_of(query.start, ends)
-    stops = await offsets_of(query.until, highs)
+    asked = resumed
+    if asked is None:
+        _refuse_time_as_offset(query, max(highs.values(), default=0))
+        starts = dict(offsets_of(query.start, ends))
+        if query.start.kind == "time":  # only the start has an offset: old records may lie anywhere behind it
+            starts |= await offsets_from_time(target, topic, online, query.start.value)
+        stops = offsets_of(query.until, highs)
+        asked = {partition: range(starts[partition], stops[partition]) for partition in online}
     ranges = {}
     for partition in online:
-        asked = resumed[partition] if resumed else range(starts[partition], stops[partition])
-        ranges[partition] = range(max(asked.start, firsts[partition]), min(asked.stop, ends[partition]))
+        span = asked[partition]
+        ranges[partition] = range(max(span.start, firsts[partition]), min(span.stop, ends[partition]))
     notes = [
         f"{topic.name}-{partition} was not read: {error.reason}"
         for (_, partition), error in earliest.failures.items()
     ]
-    if not query.follow:
+    if query.stable_only and not query.follow:
         notes += [
-            f"{HIDDEN} {topic.name}-{partition} from offset {ends[partition]} on"
+            f"{HIDDEN} {topic.name}-{partition} from offset {stable[partition]} on"
             for partition in online
-            if ends[partition] < min(stops[partition], highs[partition])
+            if stable[partition] < min(asked[partition].stop, highs[partition])
         ]
     notes += _notes_on_positions(query, max(highs.values(), default=0))
-    return TopicRanges(topic, ranges, ends, offline, tuple(notes))
+    return TopicRanges(topic, ranges, stable, offline, tuple(notes))
+
+
+async def offsets_from_time(
+    target: Target, topic: CachedTopic, partitions: Iterable[int], time_ms: int
+) -> dict[int, int]:
+    """The offset of the first record from that time on, in each partition that has such a record."""
+    keys = [(topic.name, partition) for partition in partitions]
+    found = await checked_offsets(target, [topic], max(0, time_ms), keys)
+    return {partition: offset for (_, partition), offset in found.items() if offset >= 0}
+
+
+def _refuse_time_as_offset(query: RecordQuery, end: int) -> None:
+    for bound in (query.start, query.until):
+        if bound.kind == "offset" and bound.value > end and bound.value >= _LIKE_TIME:
+            raise invalid(
+                f"offset {bound.value} is beyond the end of {query.topic}",
+                "A bare number is an offset. Write a time like 2025-01-31 or @1700000000000.",
+            )
 
 
 def _notes_on_positions(query: RecordQuery, end: int) -> Iterator[str]:
     start = query.start
     until = query.until
-    for bound in (start, until):
-        if bound.kind == "offset" and bound.value > end and (bound is start or bound.value >= _LIKE_TIME):
-            hint = "; write a time like 2025-01-31 or @1700000000000" if bound.value >= _LIKE_TIME else ""
-            yield f"offset {bound.value} is beyond the end of {query.topic}{hint}"
+    if start.kind == "offset" and start.value > end:
+        yield f"offset {start.value} is beyond the end of {query.topic}"
     sign = {"offset": 1, "time": 1, "before_end": -1}.get(start.kind)
     if sign and start.kind == until.kind and sign * start.value >= sign * until.value:
         yield "the range is empty: it does not end after its start"

@@ -2,6 +2,9 @@
 
 Kafka reads only forwards. A backward scan therefore reads windows, from the end to the beginning. The first
 window is as small as the query allows, and the following windows grow to several fetches.
+
+The offsets behind an open transaction are *held*. A forward scan yields all other records first, and then
+waits for the transaction. A backward scan begins with the held offsets, and so waits first.
 """
 
 import asyncio
@@ -14,7 +17,7 @@ from typing import Final, Self
 import msgspec
 
 from kafkawire.records import DecodedRecord
-from kraft.admin.operations.errors import invalid, translated
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.records.decoding.decoders import RecordDecoder
 from kraft.admin.operations.records.known_topics import known_topic
 from kraft.admin.operations.records.query import RecordFilter, RecordQuery
@@ -29,15 +32,24 @@ from kraft.admin.operations.records.scanning.range_reader import (
     ReadTrail,
     fetch_size,
 )
-from kraft.admin.operations.records.scanning.ranges import TopicRanges, format_cursor, resolve_ranges
+from kraft.admin.operations.records.scanning.ranges import (
+    TopicRanges,
+    format_cursor,
+    require_online,
+    resolve_ranges,
+)
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.units import format_size
 from kraft.client.consuming.lazy_records import LazyRecords
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.sdk.reading.open_transactions import describe_held, held_back, wait_deadline
 
 MAX_HELD_BYTES: Final = 512 * 1024 * 1024
 """Bytes of the last records, which wait in memory until the oldest record is found."""
 _WINDOW_FETCHES: Final = 8
 _WINDOW_MATCHES: Final = 20_000
+_WAIT_STEP: Final = 0.5
+"""Seconds between two steps of a scan that waits for a transaction."""
 _METADATA_SECONDS: Final = 5.0
 """The interval at which a tail looks for new partitions and for the topic's deletion."""
 
@@ -73,7 +85,21 @@ class TopicScan:
         self._target = target
         query = decoder.query
         self._query = query
-        self._merge = TimestampMerge(resolved.ranges, backward=query.is_backward)
+        self.waits_until = wait_deadline()
+        """The event loop's time at which an open transaction makes the scan fail."""
+        self.obstacle: str | None = None
+        """Names the open transaction for which the scan is waiting."""
+        self._held = {
+            partition: held
+            for partition, span in resolved.ranges.items()
+            if (held := range(max(span.start, resolved.ends[partition]), span.stop))
+        }
+        readable = {
+            partition: range(span.start, min(span.stop, resolved.ends[partition]))
+            for partition, span in resolved.ranges.items()
+        }
+        first = resolved.ranges if query.is_backward else readable
+        self._merge = TimestampMerge(first, backward=query.is_backward)
         self._windows: dict[int, _Window] = {}
         self._now = asyncio.get_running_loop().time
         self._deadline = self._now() + (math.inf if query.max_seconds is None else query.max_seconds)
@@ -93,24 +119,42 @@ class TopicScan:
     def warnings(self) -> tuple[str, ...]:
         """Notes on vanished and undecodable records so far, and at the end on conditions without effect."""
         is_over = self.scanned and (self.is_over or self.done == self.total or self.matched == self._wanted)
-        return (
-            self.trail.losses + self.decoder.warnings + (self._matcher.unmet(self.matched) if is_over else ())
-        )
+        unmet = self._matcher.unmet(self.matched) if is_over else ()
+        waiting = () if self.obstacle is None else (f"waiting: {self.obstacle}",)
+        return self.trail.losses + self.decoder.warnings + unmet + waiting
+
+    def require_complete(self) -> None:
+        """After the last step, raise OperationError if the scan may have missed a selected record."""
+        if self._query.follow:
+            return
+        if self.trail.losses:
+            raise OperationError(FailureKind.CONFLICT, self.trail.losses[0], "Read the topic again.")
+        if self.decoder.warnings and not self._query.skip_undecodable:
+            advice = "Supply the schema, or pass --skip-undecodable."
+            raise OperationError(FailureKind.REFUSED, self.decoder.warnings[0], advice)
+
+    @property
+    def _remaining(self) -> dict[int, range]:
+        """The offsets that may have further matches."""
+        remaining = self._merge.remaining
+        for partition, held in self._held.items():
+            remaining[partition] = range(remaining.get(partition, held).start, held.stop)
+        return remaining
 
     @property
     def done(self) -> int:
         """The number of offsets that need no more reading."""
-        return self.total - sum(map(len, self._merge.remaining.values()))
+        return self.total - sum(map(len, self._remaining.values()))
 
     @property
     def cursor(self) -> str | None:
         """The rest of the range, or None. With `last`, the cursor is exact only after the last records."""
-        return format_cursor(self._merge.remaining)
+        return format_cursor(self._remaining)
 
     @property
     def positions(self) -> dict[int, int]:
         """The offsets at which a forward scan continues."""
-        remaining = self._merge.remaining
+        remaining = self._remaining
         return {
             partition: remaining[partition].start if partition in remaining else span.stop
             for partition, span in self.resolved.ranges.items()
@@ -161,8 +205,38 @@ class TopicScan:
                     or (done and self._now() >= self._deadline)
                 ):
                     return
-                if len(matches) < STEP_RECORDS:
+                if self._held and (self._query.is_backward or not self._merge.remaining):
+                    await self._wait_for_transactions()
+                elif len(matches) < STEP_RECORDS:
                     await (self._read_backward if self._query.is_backward else self._read_forward)(reader)
+
+    async def _wait_for_transactions(self) -> None:
+        """Wait for one step, and take the held offsets that have become readable. Raises OperationError."""
+        cluster = self._target.cluster
+        name = self.resolved.topic.name
+        ends = {TopicPartition(name, partition): held.stop for partition, held in self._held.items()}
+        began = self._now()
+        stable = await held_back(cluster, ends, min(began + _WAIT_STEP, self.waits_until))
+        self._deadline += self._now() - began  # `max_seconds` limits the search, and not this wait
+        freed = {}
+        for key, end in ends.items():
+            held = self._held[key.partition]
+            if readable := range(held.start, stable.get(key, end)):
+                freed[key.partition] = readable
+                self._held[key.partition] = range(readable.stop, end)
+        self._held = {partition: held for partition, held in self._held.items() if held}
+        if not self._query.is_backward:
+            self._merge.extend(freed)
+        if freed:
+            self.obstacle = None
+        elif self._now() >= self.waits_until:
+            raise OperationError(
+                FailureKind.UNAVAILABLE,
+                await describe_held(cluster, stable),
+                "See `kraft transactions list --open`. --stable-only reads only the records before it.",
+            )
+        elif self.obstacle is None:
+            self.obstacle = await describe_held(cluster, stable)
 
     async def _last(self) -> AsyncGenerator[list[Match]]:
         held = []
@@ -181,7 +255,9 @@ class TopicScan:
 
     async def _tail(self) -> AsyncGenerator[list[Match]]:
         query = self._query
+        require_online(query.topic, self.resolved.offline)
         ends = self.resolved.ends
+        first_offset = query.start.value if query.start.kind == "offset" else 0
         count = len(self.resolved.topic.partitions)
         checked_at = self._now()
         self.following = True
@@ -191,7 +267,10 @@ class TopicScan:
                 yield []
                 for part in await reader.poll():
                     for records in part.steps():
-                        matches = (await self._filtered(records))[: self._limit - self.matched]
+                        matches = await self._filtered(records)
+                        if records.offset(0) < first_offset:  # the start lay beyond the end
+                            matches = [record for record in matches if record.offset >= first_offset]
+                        del matches[self._limit - self.matched :]
                         self.matched += len(matches)
                         yield [(part.partition, record) for record in matches]
                 if self._now() > checked_at + _METADATA_SECONDS:

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, aclosing
 from typing import Final, NamedTuple, Self
 
 from kafkawire.records import DecodedRecord
-from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.records.decoding.decoders import FoundRecord, RecordDecoder
 from kraft.admin.operations.records.query import RecordQuery
 from kraft.admin.operations.records.scanning.merge import Match
@@ -87,7 +87,12 @@ class TopicsScan:
                 self.matched += len(records)
                 yield records
                 if self.matched == self._limit:
-                    return
+                    break
+        self._require_complete()
+
+    def _require_complete(self) -> None:
+        for scan in self.scans:
+            scan.require_complete()
 
     async def _merged(self) -> AsyncGenerator[list[ReadRecord]]:
         async with AsyncExitStack() as stack:
@@ -97,18 +102,28 @@ class TopicsScan:
             waiting = {scan: deque[ReadRecord]() for scan in self.scans}
             running: dict[TopicScan, asyncio.Future[list[ReadRecord] | None]] = {}
             stack.push_async_callback(_cancel, running)
+            failure = None
             while unfinished:
                 for scan, steps in unfinished.items():
                     if not waiting[scan] and scan not in running:
                         running[scan] = asyncio.ensure_future(anext(steps, None))
                 await asyncio.wait(running.values(), return_when=asyncio.FIRST_COMPLETED)
                 for scan in [scan for scan, step in running.items() if step.done()]:
-                    if (records := running.pop(scan).result()) is None:
+                    try:
+                        records = running.pop(scan).result()
+                    except OperationError as error:
+                        if scan.decoder.query.follow:
+                            raise
+                        failure = failure or error  # raised after the records of the other topics
+                        records = None
+                    if records is None:
                         del unfinished[scan]
                     else:
                         waiting[scan] += records
-                needed = [waiting[scan] for scan in unfinished if not scan.following]
+                needed = [waiting[scan] for scan in unfinished if not (scan.following or scan.obstacle)]
                 yield _oldest(list(waiting.values()), needed)
+            if failure is not None:
+                raise failure
 
 
 async def _of_scan(scan: TopicScan) -> AsyncGenerator[list[ReadRecord]]:

@@ -14,7 +14,20 @@ import { prose } from "../../parts/page.js";
 import { FORMATS } from "./formats.js";
 
 const READ_FORMATS = { ...FORMATS, raw: "Raw" };
-const RARE_FIELDS = ["header", "partition", "until", "order", "key_format", "value_format", "uncommitted"];
+const SWITCHES = {
+  uncommitted: "Include open and aborted transactions",
+  stable_only: "Stable only: stop before open transactions",
+  skip_undecodable: "Skip undecodable records",
+};
+const RARE_FIELDS = [
+  "header",
+  "partition",
+  "until",
+  "order",
+  "key_format",
+  "value_format",
+  ...Object.keys(SWITCHES),
+];
 const SYNTAX =
   "A JSON field is a path such as `items[0].price`, then one of `= != < <= > >= ~` and a value. " +
   "Join fields or headers as in `a=1 && b=2`, and choices of fields by `||`.";
@@ -56,10 +69,9 @@ export function searchForm() {
       h(
         "div.form-foot",
         {},
-        checkbox("Include open and aborted transactions", {
-          name: "uncommitted",
-          checked: Boolean(param("uncommitted")),
-        }),
+        Object.entries(SWITCHES).map(([name, label]) =>
+          checkbox(label, { name, checked: Boolean(param(name)) }),
+        ),
         h("small", {}, prose(SYNTAX), ` Times are in ${zoneName()}.`),
       ),
     ),

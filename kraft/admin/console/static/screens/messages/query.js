@@ -21,6 +21,8 @@ export function selection() {
     start: given("start"),
     until: given("until"),
     uncommitted: Boolean(param("uncommitted")),
+    stable_only: Boolean(param("stable_only")),
+    skip_undecodable: Boolean(param("skip_undecodable")),
   };
 }
 

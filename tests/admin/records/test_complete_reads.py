@@ -1,0 +1,103 @@
+"""What the commands do around a selection: the order of their output, later runs of a copy, and refusals."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from kraft.admin.operations.records.producing import RecordDraft, produce_records
+from kraft.client.transactions import TransactionalProducer, TransactionOptions
+from kraft.sdk.reading import open_transactions
+from tests.admin.records.stored import EPOCH, fill, stored
+from tests.waiting import until
+
+
+def at(*seconds, partition=0):
+    """Records whose values are their times, in seconds after EPOCH."""
+    return [RecordDraft(b"%d" % second, None, (), partition, EPOCH + 1000 * second) for second in seconds]
+
+
+def time(second):
+    return f"@{EPOCH + 1000 * second}"
+
+
+async def seconds_in(target, topic):
+    return [int(record.value) for records in await stored(target, topic) for record in records]
+
+
+@asynccontextmanager
+async def open_transaction(target, topic):
+    limits = TransactionOptions(timeout=600)
+    async with TransactionalProducer(target.cluster, f"{topic}-id", transactions=limits) as producer:
+        await producer.init()
+        producer.begin()
+        await (await producer.send(topic, b"-1", partition=0))
+        yield producer
+
+
+@pytest.mark.parametrize("flags", ["", "--group {name}"])
+async def test_readable_records_come_before_the_failure(cli, target, name, monkeypatch, flags):
+    monkeypatch.setattr(open_transactions, "TRANSACTION_WAIT", 0.05)
+    await fill(target, name, at(1) + at(5, partition=1), 2)
+    await fill(target, f"{name}-2", at(7))
+    async with open_transaction(target, name):
+        await produce_records(target, name, at(2))
+        output = await cli.run(f"consume {name} {name}-2 --exit {flags.format(name=name)}", status=1)
+    assert sorted(output.stdout.split()) == ["1", "5", "7"]
+    assert f"the open transaction '{name}-id' holds back {name}-0 from offset 1 on" in output.stderr
+    assert "--stable-only" in output.stderr
+
+
+async def test_a_command_says_what_it_waits_for(start, target, name):
+    await fill(target, name, at(1))
+    async with open_transaction(target, name) as producer:
+        await produce_records(target, name, at(2))
+        terminal, status = start(f"consume {name} --exit")
+        await until(terminal.err.getvalue, lambda text: "waiting: the open transaction" in text)
+        assert terminal.out.getvalue() == "1\n"
+        await producer.commit()
+    assert (await status, terminal.out.getvalue()) == (0, "1\n-1\n2\n")
+
+
+async def test_a_tail_keeps_to_a_start_beyond_the_end(start, target, name):
+    await fill(target, name, at(1))
+    terminal, status = start(f"consume {name} --from 2 --limit 1")
+    await until(terminal.err.getvalue, lambda text: "beyond the end" in text)
+    await produce_records(target, name, at(2, 3))
+    assert (await status, terminal.out.getvalue()) == (0, "3\n")
+
+
+async def test_a_date_is_not_taken_for_an_offset(cli, target, name):
+    await fill(target, name, at(1))
+    for flag in ("--from", "--until"):
+        assert "Write a time like" in (await cli.run(f"consume {name} -e {flag} 20250131", status=2)).stderr
+
+
+async def test_a_copy_of_sorted_times_goes_on_with_a_later_time(cli, target, name):
+    await fill(target, name, at(1, 2, 5, 9))
+    for flags, copied in (
+        (f"--until {time(3)}", [1, 2]),
+        (f"--until {time(6)}", [1, 2, 5]),
+        ("", [1, 2, 5, 9]),
+    ):
+        await cli.run(f"copy {name} --as {name}-2 --execute {flags}")
+        assert await seconds_in(target, f"{name}-2") == copied
+
+
+async def test_a_copy_that_has_passed_later_records_refuses_a_later_time(cli, target, name):
+    await fill(target, name, at(1, 9, 2))
+    copy = f"copy {name} --as {name}-2 --execute"
+    await cli.run(f"{copy} --until {time(3)}")
+    for flags in ("", f"--until {time(10)}", "--append"):
+        assert f"--until {time(3)}" in (await cli.run(f"{copy} {flags}", status=1)).stderr
+    await produce_records(target, name, at(8, 0))
+    await cli.run(f"{copy} --until {time(3)}")
+    assert await seconds_in(target, f"{name}-2") == [1, 2, 0]
+
+
+async def test_a_copy_keeps_the_start_time_of_its_first_run(cli, target, name):
+    await fill(target, name, at(5, 1))
+    copy = f"copy {name} --as {name}-2 --execute --from"
+    await cli.run(copy, time(3))
+    await produce_records(target, name, at(2, 4, 9))
+    await cli.run(copy, time(8))
+    assert await seconds_in(target, f"{name}-2") == [5, 4, 9]
