@@ -50,7 +50,9 @@ def query(
         assert task is not None
         asyncio.wrap_future(abandoned).add_done_callback(lambda _: task.cancel())
         async with Target(servers) as target:
-            return await run_query(target, text, wait=wait, stable_only=stable_only, allow_incomplete=allow_incomplete)
+            return await run_query(
+                target, text, wait=wait, stable_only=stable_only, allow_incomplete=allow_incomplete
+            )
 
     with ThreadPoolExecutor(1) as thread:  # a notebook's own thread runs an event loop already
         try:

@@ -7,6 +7,7 @@ import pytest
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
 from kraft.sdk.reading import open_transactions
+from tests.admin.console.calling import console_of, next_line
 from tests.admin.records.stored import EPOCH, fill, stored
 from tests.waiting import until
 
@@ -64,6 +65,15 @@ async def test_a_tail_keeps_to_a_start_beyond_the_end(start, target, name):
     await until(terminal.err.getvalue, lambda text: "beyond the end" in text)
     await produce_records(target, name, at(2, 3))
     assert (await status, terminal.out.getvalue()) == (0, "3\n")
+
+
+async def test_a_live_search_shows_new_records_with_old_timestamps(target, name):
+    await fill(target, name, at(1))
+    path = f"/api/topics/{name}/search?follow=true&last=5&look_back_ms=60000"
+    async with console_of(target) as api, api.http.get(path) as response:
+        await next_line(response, "progress")
+        await produce_records(target, name, at(2))
+        assert (await next_line(response, "record"))["record"]["value"]["text"] == "2"
 
 
 async def test_a_date_is_not_taken_for_an_offset(cli, target, name):

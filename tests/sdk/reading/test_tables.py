@@ -36,9 +36,8 @@ async def test_a_table_follows_its_topic(k: kraft.Client, name: str) -> None:
             await tx.send(prices, None, key="milk")
         await prices.send(5, key="milk")
         await prices.send(None, key="tea")
-        async with asyncio.timeout(40):
-            while table != {"milk": 5}:  # the commit marker may be late
-                await table.catch_up()
+        await table.catch_up()
+        assert table == {"milk": 5}
         assert sorted(keys) == ["milk", "tea"]
     assert table.copy() == {"milk": 5}
     with pytest.raises(kraft.UsageError, match="not open"):

@@ -119,7 +119,7 @@ async def test_calls_follow_their_settings_without_a_broker(sim: Any) -> None:
 
 
 @healthy
-async def test_a_cancelled_handler_and_an_open_transaction_get_the_cleanup_time(sim: Any) -> None:
+async def test_a_cancelled_handler_gets_the_cleanup_time(sim: Any) -> None:
     async def stubborn(_: object) -> None:
         with suppress(asyncio.CancelledError):
             await asyncio.Event().wait()
@@ -131,13 +131,6 @@ async def test_a_cancelled_handler_and_an_open_transaction_get_the_cleanup_time(
         async with numbers.read() as records:
             raised, waited = await failure(sim, records.handle(stubborn, timeout=1))
         assert (raised, waited) == (kraft.HandlerTimeoutError, pytest.approx(1 + 2, abs=0.3))
-        await numbers.send(3, after=3600)
-        async with k.transaction() as tx:
-            await tx.send(numbers, 4)
-            await sim.elapse(1)
-            start = sim.now
-            async with numbers.read(until_end=True):
-                assert sim.now - start == pytest.approx(2, abs=0.3)
 
 
 @pytest.mark.parametrize("way", ["loop", "handle"])

@@ -27,6 +27,7 @@ from kraft.admin.operations.records.producing import ProduceReport, RecordDraft
 from kraft.admin.operations.records.query import (
     Decoding,
     RecordFilter,
+    RecordPosition,
     RecordQuery,
     ValueFormat,
     parse_position,
@@ -37,6 +38,7 @@ from kraft.admin.operations.records.replay.plans import HeaderChanges, ReplayPla
 from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.records.search import FoundRecord, SearchStep, find_records, read_record
 from kraft.admin.operations.records.write_checks import produce_checked
+from kraft.client.producing.outbox import wall_clock_ms
 from kraft.client.producing.partitioners import Partitioner
 from kraft.sdk.flows.replay.marks import replay_group
 
@@ -48,6 +50,9 @@ SCAN_SECONDS: Final = 60.0
 
 _Count = Annotated[int, Meta(ge=1, le=MAX_RECORDS)]
 _Conditions = Annotated[tuple[ShortText, ...], Meta(max_length=20)]
+_LookBack = Annotated[
+    int, Meta(ge=0, le=2**40, description="Replaces `start`: all records from the first of this age on.")
+]
 _Digest = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", max_length=64, description="Of the key's bytes.")]
 
 
@@ -113,6 +118,7 @@ class _Page(_Shown, frozen=True, kw_only=True):
 
 class _Search(_Shown, frozen=True, kw_only=True):
     follow: bool = False
+    look_back_ms: _LookBack | None = None
 
 
 class _OneRecord(_Decoded, frozen=True, kw_only=True):
@@ -166,6 +172,8 @@ async def search_topic(call: ApiCall, given: _Search) -> StreamedBody:
     With `follow`, new records come as they are written. Closing the connection cancels the search.
     """
     query = replace(given.query(), follow=given.follow, max_text=given.max_text)
+    if given.look_back_ms is not None:
+        query = replace(query, start=RecordPosition("first_since", wall_clock_ms() - given.look_back_ms))
     return StreamedBody(JSON_LINES, in_slot(call.console.searches, search_lines(call.target, query)))
 
 

@@ -17,16 +17,17 @@ ALL_TIMES: Final = range(-(2**63), 2**63)
 class RecordPosition(msgspec.Struct, frozen=True):
     """A bound of a range in each partition. `before_end` counts offsets back from the partition's end.
 
-    A time (ms) is a condition on each record's timestamp, since timestamps need not be sorted.
+    A time (ms) is a condition on each record's timestamp, since timestamps need not be sorted. `first_since`
+    is no condition: as a start, it is the offset of the first record from that time on.
     """
 
-    kind: Literal["beginning", "end", "offset", "time", "before_end"]
+    kind: Literal["beginning", "end", "offset", "time", "first_since", "before_end"]
     value: int = 0
 
     @property
     def may_move(self) -> bool:
         """Whether the same words, like `end` or `2h ago`, may name a later offset in a later run."""
-        return self.kind in ("time", "end", "before_end")
+        return self.kind in ("time", "first_since", "end", "before_end")
 
 
 BEGINNING: Final = RecordPosition("beginning")

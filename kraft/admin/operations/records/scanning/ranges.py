@@ -49,7 +49,7 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
         if position.kind == "before_end":
             return {partition: end - position.value for partition, end in latest.items()}
-        if position.kind in ("end", "time"):
+        if position.kind in ("end", "time", "first_since"):
             return latest
         return dict.fromkeys(online, position.value)
 
@@ -57,7 +57,8 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     if asked is None:
         _refuse_time_as_offset(query, max(highs.values(), default=0))
         starts = dict(offsets_of(query.start, ends))
-        if query.start.kind == "time":  # only the start has an offset: old records may lie anywhere behind it
+        # Only a start has an offset. Records from before `until` may lie anywhere behind it.
+        if query.start.kind in ("time", "first_since"):
             starts |= await offsets_from_time(target, topic, online, query.start.value)
         stops = offsets_of(query.until, highs)
         asked = {partition: range(starts[partition], stops[partition]) for partition in online}

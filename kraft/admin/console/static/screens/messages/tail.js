@@ -44,8 +44,14 @@ export class Tail {
 
   /** @returns {Search} */
   #connect() {
-    const start = hasConditions() && `${Date.now() - this.#began + LOOK_BACK_MS}ms ago`;
-    const range = { start, until: null, last: PAGE_RECORDS, follow: true, limit: RECORDS_BEFORE_JUMP };
+    const range = {
+      start: null,
+      until: null,
+      look_back_ms: hasConditions() && Date.now() - this.#began + LOOK_BACK_MS,
+      last: PAGE_RECORDS,
+      follow: true,
+      limit: RECORDS_BEFORE_JUMP,
+    };
     const query = queryString({ ...selection(), ...range, max_text: LISTED_CHARACTERS });
     return new Search(apiUrl("topics", this.topic, "search") + query, () => this.#schedule());
   }
