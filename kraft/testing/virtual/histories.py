@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+from annotationlib import Format
 import json
 import os
 import sys
@@ -105,7 +106,7 @@ def _decorator(
     def decorate(test: Callable[..., Awaitable[object]]) -> Callable[..., None]:
         if not inspect.iscoroutinefunction(test):
             raise TypeError(f"{test!r} cannot be simulated: define the test with `async def`")
-        inner = inspect.signature(test)
+        inner = inspect.signature(test, annotation_format=Format.STRING)
         outer = inner.replace(
             parameters=[parameter for parameter in inner.parameters.values() if parameter.name != PARAMETER]
         )
