@@ -2,7 +2,8 @@
 
 Each failure is raised once. `send` and `send_many` raise the failures of their own records. The failure of a
 record that nobody awaits goes to its `on_failure`, or else is raised by its topic's next `send_soon`, or by
-`flush` or `close`.
+`flush` or `close`. Such a failure also stops the commits of the reader that has led to the record: see
+`outputs`.
 
 When another cluster replaces the client's cluster, the buffered records go to the new cluster, as if they
 were sent anew. Records that do not fit there fail with INCONSISTENT_CLUSTER_ID: those for a partition that
@@ -33,6 +34,7 @@ from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordT
 from kraft.sdk.failure_callbacks import FailureCallback, FailureCallbacks, check_callback
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.outgoing import EncodedChunk, EncodedRecord, RecordMetadata
+from kraft.sdk.outputs import ADOPTED
 from kraft.sdk.settings import ClientSettings
 from kraft.sdk.settings.options import producer_options
 from kraft.sdk.topic_lookup import TopicLookup
@@ -130,6 +132,9 @@ class RecordSender:
             self._outbox.linger(record.topic, partition)
         if on_failure is not None:
             self._callbacks.add(batch, indexes, on_failure)
+        else:
+            for outputs in ADOPTED.get():
+                outputs.add(batch, indexes.start, self._outbox.hurry)
         if (
             indexes.start == 0 and self._outbox.must_yield(record.topic, partition)
         ) or wall_clock_ms() > self._turn_ends_ms:
@@ -158,8 +163,14 @@ class RecordSender:
                 partition = partition_for_key(key, len(known.partitions))
         record = (now if timestamp is None else timestamp, key, value)
         if headers:
-            return self._outbox.append(topic, partition, (*record, headers), size + headers_size(headers))
-        return self._outbox.append(topic, partition, record, size)
+            batch = self._outbox.append(topic, partition, (*record, headers), size + headers_size(headers))
+        else:
+            batch = self._outbox.append(topic, partition, record, size)
+        if batch is None:
+            return False
+        for outputs in ADOPTED.get():
+            outputs.add(batch, len(batch.records) - 1, self._outbox.hurry)
+        return True
 
     async def _queue(self, record: EncodedRecord) -> tuple[int, PendingBatch, range]:
         """Add a record to a batch, which waits until the caller lets it hurry or linger."""

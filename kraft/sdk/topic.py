@@ -123,7 +123,8 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full.
 
         If the record fails later, the plain function `on_failure` gets the error. Without that function, the
-        topic's next `send_soon`, or `Client.flush` or `Client.close`, raises the error.
+        topic's next `send_soon`, or `Client.flush` or `Client.close`, raises the error. A reader or a queue
+        whose loop or handler sends such a record finishes its input only once the record is stored.
         """
         runtime = self.runtime
         runtime.check()

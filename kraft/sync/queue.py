@@ -95,10 +95,12 @@ class SyncQueue[K, V]:
         return watched(tasks, tasks.__next__, current_thread(), None, observer.loop if observer else None)
 
     def __next__(self) -> QueueTask[K, V]:
+        self._twin._feed.outputs.adopt()
         return self._loop.next_of(self._twin.__anext__)
 
     def poll(self, max_wait: Duration = 1.0, max_tasks: int = 1) -> list[QueueTask[K, V]]:
         """Take up to `max_tasks` tasks, or none after `max_wait`. Each task is held until its outcome."""
+        self._twin._feed.outputs.adopt()
         return self._loop.call(self._twin.poll, max_wait, max_tasks)
 
     def flush(self) -> None:

@@ -113,6 +113,7 @@ class SyncReader[K, V]:
 
     def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any."""
+        self._twin._feed.adopt_outputs()
         return self._loop.call(self._twin.poll, max_wait, max_records)
 
     def handle(

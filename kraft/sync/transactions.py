@@ -104,6 +104,7 @@ class SyncProcessor[K, V]:
             yield from iter(self.__next__, None)
 
     def __next__(self) -> RecordTransaction[K, V]:
+        self._twin._feed.adopt_outputs()
         return RecordTransaction(self._loop, self._loop.next_of(self._twin.__anext__), self._block)
 
     def handle(

@@ -158,32 +158,37 @@ class Outbox:
                 self.hurry()
             await self._room.wait()
 
-    def append(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
-        """Add a record only if that needs nothing of the event loop. None is the rotating partition."""
+    def append(self, topic: str, partition: int | None, record: NewRecord, size: int) -> PendingBatch | None:
+        """Add a record only if that needs nothing of the event loop, and return the batch that it ends.
+
+        The `partition` None is the rotating partition.
+        """
         lane = self._lanes.get((topic, self.rotation.get(topic, 0) if partition is None else partition))
         if self._buffered > self._options.buffer_size:
-            return False
+            return None
         if lane is None or not (queue := lane.queue).waiting:
             return self._begin_batch(topic, partition, record, size)
         # No call lies between the checks and the change, so a signal handler cannot seal the batch meanwhile.
         batch = queue.waiting[-1]
         if batch.size + size > queue.batch_size or batch.size > _FEW_RECORDS_BYTES:
-            return False
+            return None
         batch.size += size
         self._buffered += size
         batch.records.append(record)
-        return True
+        return batch
 
-    def _begin_batch(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
+    def _begin_batch(
+        self, topic: str, partition: int | None, record: NewRecord, size: int
+    ) -> PendingBatch | None:
         """While the linger timer runs, a lane's first batch needs no timer, and so no event loop."""
         dispatcher = self._dispatcher
         known = self._cluster.topics.get(topic)
         if dispatcher.linger_timer is None or known is None or topic not in self.rotation:
-            return False
+            return None
         if partition is None:
             partition = self.rotate(topic, len(known.partitions))
         elif partition >= len(known.partitions):
-            return False
+            return None
         lane = self._lane(topic, partition)
         batch = PendingBatch(dispatcher.loop)
         batch.records.append(record)
@@ -191,12 +196,12 @@ class Outbox:
         queue = lane.queue
         # As in `append`, no call lies between the checks and the change.
         if dispatcher.linger_timer is None or queue.waiting or lane.failure or batch.size > queue.batch_size:
-            return False
+            return None
         dispatcher.lingering[lane] = None
         dispatcher.active[lane] = None
         self._buffered += size
         queue.waiting.append(batch)
-        return True
+        return batch
 
     def extend(
         self,

@@ -29,6 +29,7 @@ from kraft.client.retries import Backoff
 from kraft.sdk.errors import ClientClosedError, explained
 from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_transient
 from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.outputs import Outputs
 
 _OUTPUT_INTERVAL = 0.1
 """Maximum seconds between transactions with output: the `commit.interval.ms` of Kafka Streams."""
@@ -66,18 +67,20 @@ class _Progress(msgspec.Struct):
 class ProgressCommitter:
     """Commits every `interval` seconds, and gives up after `retry_timeout` seconds of failures.
 
-    Without a `writer`, commits are plain and carry no output.
+    Without a `writer`, commits are plain and carry no output. Each commit first waits for the `sent` records.
     """
 
     def __init__(
         self,
         consumer: GroupConsumer,
+        sent: Outputs,
         writer: TransactionWriter | None,
         interval: float,
         retry_timeout: float,
         measured: Callable[[], AbstractContextManager[None]],
     ) -> None:
         self._consumer = consumer
+        self._sent = sent
         self._writer = writer
         self._interval = interval
         self._retry_timeout = retry_timeout
@@ -165,6 +168,7 @@ class ProgressCommitter:
             self._writing = progress
             self._collected = _Progress()
             self._began = self._now()
+            await self._sent.stored()
             await self._commit(progress)
             self._stored |= progress.offsets
             self._writing = None

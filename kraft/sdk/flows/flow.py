@@ -56,7 +56,7 @@ class RecordFlow[K, V]:
         interval = settings["auto_commit_interval_ms"] / 1000
         retry_timeout = producer_options(settings).delivery_timeout
         self._committer = ProgressCommitter(
-            member.consumer, self._writer, interval, retry_timeout, member.measured_commit
+            member.consumer, member.outputs, self._writer, interval, retry_timeout, member.measured_commit
         )
         member.auto_commit = False
         member.add_callbacks(None, self._revoked, self._lost)

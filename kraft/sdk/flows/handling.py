@@ -276,6 +276,7 @@ class KeyedHandling[K, V](RecordFlow[K, V]):
     async def _call(self, attempt: Attempt[K, V]) -> None:
         if attempt.span is not None:
             attempt.span.enter()
+        self._feed.adopt_outputs()
         originals = attempt.subject if isinstance(attempt.subject, list) else [attempt.subject]
         attempt.records = [decoded_copy(record, attempt.job.attempts) for record in originals]
         attempt.argument = self._argument(attempt)

@@ -313,6 +313,7 @@ class AsyncProcessor[K, V]:
                 yield transaction
 
     def __anext__(self) -> Coroutine[Any, Any, RecordTransaction[K, V]]:
+        self._feed.adopt_outputs()
         return self._next(current_holder())
 
     async def _next(self, caller: RecordHolder) -> RecordTransaction[K, V]:

@@ -33,6 +33,7 @@ from kraft.sdk.flows.waiting_records import await_due
 from kraft.sdk.forks import as_worker
 from kraft.sdk.health import ReaderHealth, ReaderState, Vitals
 from kraft.sdk.outages import OutageLog
+from kraft.sdk.outputs import Outputs
 from kraft.sdk.queues.dead_letter_room import make_room
 from kraft.sdk.queues.ends import await_ends, find_ends
 from kraft.sdk.queues.group_settings import GroupSettings, configure_group
@@ -87,6 +88,9 @@ class TaskFeed[K, V]:
             self.observer = ReadObserver(runtime.telemetry, name)
         self.lost_outcomes = 0
         """The number of accepted or rejected tasks that may return, since `flush` has last reported them."""
+        self.outputs = Outputs(f"queue {name!r} delivers its unfinished tasks again")
+        """The records that the application's loops have sent. A handler's call has outputs of its own."""
+        self._accepting: set[asyncio.Task[None]] = set()
         self._options = options
         self._registry_outage = OutageLog(
             _log, f"queue {name} waits for the schemas of its tasks", f"queue {name} has its schemas"
@@ -351,6 +355,7 @@ class TaskFeed[K, V]:
         task.delivery_count = delivery.count
         task._delivery = delivery
         task._on_outcome = self._take_outcome
+        task._outputs = self.outputs
         if self.observer is not None:
             self.observer.consumed(delivery.partition, 1)
         try:
@@ -378,7 +383,35 @@ class TaskFeed[K, V]:
     def _take_outcome(self, task: QueueTask[K, V]) -> None:
         if get_ident() != self._thread or self.runtime.is_forked:
             self.runtime.call_soon(lambda: self._take_outcome(task))
-            return
+        elif task.outcome == "accepted" and task._outputs is not None and not task._outputs.are_stored:
+            accepting = asyncio.create_task(self._accept_when_stored(task, task._outputs))
+            self._accepting.add(accepting)
+            accepting.add_done_callback(self._accepting.discard)
+        else:
+            self._pass_outcome(task)
+
+    async def _accept_when_stored(self, task: QueueTask[K, V], outputs: Outputs) -> None:
+        """A failed record costs its task an attempt. A loop cannot tell whose record it was, and so ends."""
+        try:
+            await outputs.stored()
+        except KafkaError as error:
+            task.outcome = None
+            task.release(error)
+            if outputs is self.outputs:
+                self.fail(error)
+            else:
+                _log.warning(
+                    "attempt %d for %r in queue %s failed: %r", task.delivery_count, task, self.name, error
+                )
+        else:
+            self._pass_outcome(task)
+
+    async def await_acceptances(self, timeout: float | None = None) -> None:
+        """Wait until the member has the outcomes of the tasks that were accepted so far."""
+        if self._accepting:
+            await asyncio.wait(self._accepting, timeout=timeout)
+
+    def _pass_outcome(self, task: QueueTask[K, V]) -> None:
         delivery = task._delivery
         member = self._member
         assert delivery is not None and member is not None and task.outcome is not None  # noqa: PT018
@@ -438,10 +471,25 @@ class TaskFeed[K, V]:
             if self._member is not None and not self.is_closed and not self.runtime.is_forked:
                 self.is_closed = True
                 limit = close_timeout(self.settings)
+                if failing:
+                    limit = min(limit, cleanup_timeout(self.settings))
                 async with self._companions:
                     assert self._watch is not None
                     await self._watch.close()
-                    await self._member.close(min(limit, cleanup_timeout(self.settings)) if failing else limit)
+                    await self._end_acceptances(limit)
+                    await self._member.close(limit)
+                if not failing:
+                    self.outputs.check()
+
+    async def _end_acceptances(self, timeout: float) -> None:
+        """A task whose output is still not stored is released with the other unfinished tasks."""
+        self.outputs.close()
+        try:
+            await self.await_acceptances(timeout)
+        finally:
+            for accepting in self._accepting:
+                accepting.cancel()
+        await self.await_acceptances()
 
     async def _close_with_client(self) -> None:
         await self.close(failing=True)

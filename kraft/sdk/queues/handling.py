@@ -16,6 +16,7 @@ from kraft.sdk.errors import HandlerTimeoutError, UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.handling import GENERATOR_HANDLER, checked_timeout, error_of
 from kraft.sdk.health import Vitals
+from kraft.sdk.outputs import Outputs
 from kraft.sdk.queues.feed import TaskFeed, cancel
 from kraft.sdk.queues.tasks import QueueTask
 from kraft.sdk.slow_calls import SlowCalls
@@ -136,6 +137,8 @@ class TaskHandling[K, V]:
     async def _call(self, attempt: _Attempt[K, V]) -> None:
         if attempt.span is not None:
             attempt.span.enter()
+        attempt.task._outputs = Outputs("its task is not finished")
+        attempt.task._outputs.adopt()
         if self._threads is None:
             result = self._begin(attempt)
         else:

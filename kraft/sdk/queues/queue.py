@@ -161,6 +161,7 @@ class AsyncQueue[K, V]:
         return watched(tasks, tasks.__anext__, current_holder(), None, observer.loop if observer else None)
 
     def __anext__(self) -> Coroutine[Any, Any, QueueTask[K, V]]:
+        self._feed.outputs.adopt()
         return self._next(current_holder())
 
     async def _next(self, caller: RecordHolder) -> QueueTask[K, V]:
@@ -174,6 +175,7 @@ class AsyncQueue[K, V]:
         """Take up to `max_tasks` tasks, or none after `max_wait`. Each task is held until its outcome."""
         if not isinstance(max_tasks, int) or max_tasks < 1:
             raise UsageError(f"max_tasks={max_tasks!r} is wrong. Pass an int of at least 1.")
+        self._feed.outputs.adopt()
         return self._poll(current_holder(), seconds("max_wait", max_wait), max_tasks)
 
     async def _poll(self, caller: RecordHolder, max_wait: float | None, most: int) -> list[QueueTask[K, V]]:
@@ -199,7 +201,9 @@ class AsyncQueue[K, V]:
 
         Raises CommitFailedError if an acceptance or a rejection was lost since the previous call.
         """
+        await self._feed.await_acceptances()
         await self._feed.member.flush()
+        self._feed.outputs.check()
         lost = self._feed.lost_outcomes
         self._feed.lost_outcomes = 0
         if lost:
@@ -220,6 +224,7 @@ class _Tasks[K, V](AsyncIterator[QueueTask[K, V]]):
         self._previous: QueueTask[K, V] | None = None
 
     def __anext__(self) -> Coroutine[Any, Any, QueueTask[K, V]]:
+        self._queue._feed.outputs.adopt()
         return self._next(current_holder())
 
     async def _next(self, caller: RecordHolder) -> QueueTask[K, V]:

@@ -9,6 +9,7 @@ import msgspec
 from kraft.client.sharing.deliveries import Delivery
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import UsageError
+from kraft.sdk.outputs import Outputs
 from kraft.sdk.queues.error_text import error_text
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.reading.records import ConsumerRecord
@@ -28,6 +29,7 @@ class QueueTask[K, V](ConsumerRecord[K, V], eq=False):
     outcome: TaskOutcome | None = None
     _delivery: Delivery | None = None
     _on_outcome: Callable[[Any], None] | None = None
+    _outputs: Outputs | None = None
 
     def __repr__(self) -> str:
         return f"<Task {self.topic}-{self.partition} at offset {self.offset}>"
@@ -54,7 +56,7 @@ class QueueTask[K, V](ConsumerRecord[K, V], eq=False):
         return self._delivery is not None and self._delivery.is_lost
 
     def accept(self) -> None:
-        """Finish the task."""
+        """Finish the task, as soon as the records that its loop or handler has sent are stored."""
         self._end("accepted")
 
     def release(self, error: BaseException | str | None = None) -> None:

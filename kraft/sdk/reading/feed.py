@@ -191,6 +191,11 @@ class RecordFeed[K, V]:
         if self.member is not None:
             self.member.measured_commit = self.observer.committing
 
+    def adopt_outputs(self) -> None:
+        """Let the group's commits wait for the caller's `send_soon`. Call this in the application's context."""
+        if self.member is not None:
+            self.member.outputs.adopt()
+
     def check(self) -> None:
         """Raise UsageError or ClientClosedError unless the reader can be used."""
         self._runtime.check()
@@ -291,6 +296,8 @@ class RecordFeed[K, V]:
         if self.has_ended:
             return False
         self.check()
+        if self.member is not None:
+            self.member.outputs.check()
         if self.is_filling:
             raise UsageError("Another task is waiting on this reader. Give each task a reader of its own.")
         handout = self.handout

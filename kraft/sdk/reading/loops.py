@@ -44,7 +44,7 @@ class LoopEndings:
     """The endings of the loops over one reader or processor.
 
     `hand_of` gives a holder's unfinished records, as an object that is replaced with each new record.
-    `confirm` confirms the handled records of a `job`.
+    `confirm` confirms the handled records of a `job`. `on_taking` runs in the code that takes records.
     """
 
     def __init__(
@@ -53,7 +53,9 @@ class LoopEndings:
         on_failure: Callable[[FailedLoop], None],
         job: JobProgress | None = None,
         confirm: Callable[[], None] = lambda: None,
+        on_taking: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_taking = on_taking
         self.on_failure = on_failure
         self.confirm = confirm
         self._hand_of = hand_of
@@ -71,6 +73,7 @@ class LoopEndings:
 
     def note_start(self, owner: RecordHolder, *, shows_failure: bool) -> None:
         """Note a new loop, and fail the earlier loops that have ended unseen."""
+        self._on_taking()
         self._job.is_mixed |= bool(self._in_statement)
         for earlier in [
             holder for holder in self._unseen.copy() if holder is owner or not is_running(holder)
@@ -97,6 +100,7 @@ class LoopEndings:
 
     def note_request(self) -> None:
         """Note that the application asks for a record, but not by a plain loop."""
+        self._on_taking()
         self._job.is_mixed = True
 
     def note_used_up(self, owner: RecordHolder) -> None:

@@ -14,6 +14,7 @@ from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.client.group_consumer import GroupConsumer, Partitions
 from kraft.sdk.closing import CloseLimit, cleanup_timeout, close_timeout
 from kraft.sdk.errors import CommitFailedError, explained
+from kraft.sdk.outputs import Outputs
 from kraft.sdk.reading.handout import Handout
 from kraft.sdk.reading.holders import AnyThread, RecordHolder
 from kraft.sdk.reading.options import RebalanceCallback, reader_fetch_options, reader_group_options
@@ -64,6 +65,8 @@ class ReadingMember[K, V]:
         self.on_revoked: list[RebalanceCallback] = []
         self.on_lost: list[RebalanceCallback] = []
         self._group = settings["group_id"]
+        self.outputs = Outputs(f"group {self._group!r} reads its uncommitted records again")
+        """The records that the reader's loop or handler has sent. Each commit waits for them."""
         self.close_limit = CloseLimit(close_timeout(settings), self._group)
         self._cleanup_timeout = cleanup_timeout(settings)
         self._interval = max(settings["auto_commit_interval_ms"] / 1000, _SHORTEST_INTERVAL)
@@ -103,23 +106,26 @@ class ReadingMember[K, V]:
         try:
             await self.consumer.close()
         finally:
+            self.outputs.close()
             await asyncio.gather(self._timer, return_exceptions=True)
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commit `offsets`, by default the progress since the last commit."""
         async with self.close_limit.committing(), self._in_order:
             if offsets is not None:
+                await self.outputs.stored()
                 await self._store(dict(offsets))
                 return
             try:
-                await self._store(self._progress())
+                await self._store(await self._stored_progress())
             except KafkaError as error:
                 if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     raise
                 with explained():
                     await self.consumer.cluster.refresh()
+                progress = await self._stored_progress()
                 await self._store(
-                    {partition: at for partition, at in self._progress().items() if self._exists(partition)}
+                    {partition: at for partition, at in progress.items() if self._exists(partition)}
                 )
 
     async def _store(self, offsets: dict[TopicPartition, int]) -> None:
@@ -136,8 +142,17 @@ class ReadingMember[K, V]:
             raise
         self._committed.update(offsets)
 
-    def _progress(self) -> dict[TopicPartition, int]:
+    async def _stored_progress(self) -> dict[TopicPartition, int]:
+        """The progress whose output is stored. A seek or a rebalance during the wait may take some back."""
         offsets = self.handout.committable()
+        if not self.outputs.are_stored:
+            await self.outputs.stored()
+            later = self.handout.committable()
+            offsets = {
+                partition: min(at, later[partition])
+                for partition, at in offsets.items()
+                if partition in later
+            }
         return {partition: at for partition, at in offsets.items() if at != self._committed.get(partition)}
 
     def _exists(self, partition: TopicPartition) -> bool:
@@ -152,7 +167,8 @@ class ReadingMember[K, V]:
         while True:
             await asyncio.sleep(self._interval)
             self._watch_hands()
-            if self.auto_commit and self.consumer.group_metadata.member_id:
+            may_commit = self.auto_commit and self.outputs.failure is None
+            if may_commit and self.consumer.group_metadata.member_id:
                 await self._try_commit()
 
     def warn_of_unfinished(self, holder: RecordHolder) -> None:

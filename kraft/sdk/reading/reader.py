@@ -60,7 +60,9 @@ class TopicReader[K, V]:
         handout = self._feed.handout
         self._handout = handout
         self._job = handout.job
-        self._endings = LoopEndings(handout.in_hand.get, handout.fail, self._job, handout.confirm)
+        self._endings = LoopEndings(
+            handout.in_hand.get, handout.fail, self._job, handout.confirm, self._feed.adopt_outputs
+        )
         self._fetcher = self._feed.consumer.fetcher
         self.settings = self._feed.settings
         self._policy = FailurePolicy(options, topics, self.group)
@@ -563,6 +565,7 @@ class TopicReader[K, V]:
     async def rewind(self) -> None:
         """Go back to the committed offsets. Without an offset, go back to the first record that was read."""
         self._handout.seek(self._handout.first_offsets | await self.committed())
+        self._member().outputs.failure = None  # its input is read again
 
     def _member(self) -> ReadingMember[K, V]:
         self._feed.check()
