@@ -1,4 +1,4 @@
-"""The names of priority topics, which senders, workers and brokers share.
+"""The names of priority topics and delay topics, which senders, workers and brokers share.
 
 A priority is an int, and a higher priority comes first. Priority 0 is the topic itself. Each other priority
 has a topic of its own, whose name begins with the topic's name, so that a prefixed ACL covers both.
@@ -7,6 +7,8 @@ has a topic of its own, whose name begins with the topic's name, so that a prefi
 import re
 
 PRIORITIES = range(-9, 10)
+DELAY_PREFIX = "kraft-delayed."
+"""The start of the name of the topic in which a topic's delayed records wait."""
 
 _NAME = re.compile(r"(.+)\.priority-(plus|minus)-([1-9])")
 
@@ -24,3 +26,12 @@ def split_priority(name: str) -> tuple[str, int]:
     if (match := _NAME.fullmatch(name)) is None:
         return name, 0
     return match[1], int(match[3]) if match[2] == "plus" else -int(match[3])
+
+
+def side_topics_of(topic: str) -> list[str]:
+    """The names of the priority and delay topics that can hold records which were sent to `topic`."""
+    if topic.startswith(DELAY_PREFIX):
+        return []
+    priorities = [] if split_priority(topic)[1] else [priority for priority in PRIORITIES if priority]
+    ranked = [priority_topic(topic, priority) for priority in priorities]
+    return [*ranked, *(DELAY_PREFIX + name for name in (topic, *ranked))]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Self, Unpack, cast, overload
 
 from kraft.client.cluster import describe_topics
 from kraft.sdk.errors import UsageError, explained
+from kraft.sdk.redirections import replacement_of, with_cluster
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, serializer_for
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
@@ -222,5 +223,8 @@ def connect(
     """
     lazy = switch_from_text("lazy", lazy)
     fallback = os.environ.get("KRAFT_BOOTSTRAP") or ("localhost:9092" if servers is None else "")
-    runtime = ClientRuntime(parse_settings(servers, settings, default_servers=fallback), lazy=lazy)
+    parsed = parse_settings(servers, settings, default_servers=fallback)
+    if not lazy and (replacement := replacement_of(parsed)) is not None:
+        parsed = with_cluster(parsed, replacement)
+    runtime = ClientRuntime(parsed, lazy=lazy)
     return _LazyClient(runtime) if lazy else Client(runtime)

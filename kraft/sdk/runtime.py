@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import time
 from _thread import RLock
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Mapping
 from contextlib import AsyncExitStack, suppress
 from functools import cached_property, lru_cache, partial
 from threading import get_ident
@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, cast
 from weakref import WeakSet
 
 from kraft.client.cluster import ClusterClient
+from kraft.client.connections import Dial, dial_tcp
 from kraft.client.errors import SettingsError
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, explained
 from kraft.sdk.forks import disconnect_inherited
+from kraft.sdk.redirections import FOLLOWED, replacement_of, with_cluster
 from kraft.sdk.settings import ClientSettings
 from kraft.sdk.settings.options import cluster_options, given_options
 from kraft.sdk.telemetry.providers import Telemetry
@@ -62,10 +64,14 @@ class ClientRuntime:
     When it is spent, the client and its topics move on to `current`; readers and transactions stay behind.
     """
 
-    def __init__(self, settings: ClientSettings, *, lazy: bool = False) -> None:
+    def __init__(self, settings: ClientSettings, *, lazy: bool = False, dial: Dial = dial_tcp) -> None:
         self.settings = settings
+        self.own_settings = settings
+        """The application's settings, whatever a test has put in their place."""
+        self._followed: Mapping[str, object] | None = None
+        """The last redirection that the client has taken over from a test in another process."""
         self.is_lazy = lazy
-        self.cluster = ClusterClient(settings["bootstrap_servers"], cluster_options(settings))
+        self.cluster = ClusterClient(settings["bootstrap_servers"], cluster_options(settings), dial)
         self.cluster.on_replaced.append(self._enter_new_cluster)
         self.cluster_generation = 0
         """Rises when another cluster replaces the client's cluster. Schema ids hold for one generation."""
@@ -98,14 +104,29 @@ class ClientRuntime:
         """The runtime that serves the client now. Any thread may call this."""
         if not self.is_lazy:
             return self
+        if FOLLOWED:
+            self._follow_test()
         if self._newest[0]._is_spent:
             with RENEWING:
                 if self._newest[0]._is_spent:
                     successor = ClientRuntime(self._newest[0].settings, lazy=True)
                     successor._succeed(self._newest[0])
-                    successor._newest = self._newest
-                    self._newest[0] = successor
+                    self._make_newest(successor)
         return self._newest[0]
+
+    def _make_newest(self, successor: ClientRuntime) -> None:
+        successor.own_settings = self.own_settings
+        successor._followed = self._newest[0]._followed
+        successor._newest = self._newest
+        self._newest[0] = successor
+
+    def _follow_test(self) -> None:
+        """A child that outlives the test's block stays with the test's cluster."""
+        with RENEWING:
+            replacement = replacement_of(self.own_settings)
+            if replacement is not None and replacement != self._newest[0]._followed:
+                self.redirect(with_cluster(self.own_settings, replacement))
+                self._newest[0]._followed = replacement
 
     def redirect(self, settings: ClientSettings) -> None:
         """Let a lazy client go on with other settings, and forget what it knows about its cluster."""
@@ -114,8 +135,7 @@ class ClientRuntime:
         with RENEWING:
             if not self._newest[0].is_open:  # a reader that was made earlier must not reach the old cluster
                 self._newest[0]._closed = True
-            successor._newest = self._newest
-            self._newest[0] = successor
+            self._make_newest(successor)
 
     @property
     def is_open(self) -> bool:

@@ -120,7 +120,8 @@ class ProcessCluster:
     ) -> AbstractContextManager[None]:
         """Point a lazy client and its topics at this cluster, for a block: `with kafka.redirect(app.k):`.
 
-        The client gets the cluster's address and security settings, and keeps its other settings.
+        The client gets the cluster's address and security settings, and keeps its other settings. In
+        child processes, each client with the replaced address does too.
         """
         from kraft.testing.real.redirecting import redirected
 

@@ -2,11 +2,11 @@
 
 import functools
 import inspect
-from annotationlib import Format
 import json
 import os
 import sys
 import warnings
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta

@@ -146,3 +146,44 @@ def test_a_wider_fixture_keeps_its_cluster_and_topics_between_tests(tmp_path: Pa
     output = run_pytest(tmp_path, {"test_it.py": tests}, "--assert=plain")
     assert "1 failed, 1 passed in" in output
     assert "node.ready" in output.partition("Captured kafka_session log call")[2]
+
+
+SHOP = """
+    import kraft
+
+    ADDRESS = "127.0.0.1:1"
+    k = kraft.sync.connect(ADDRESS, lazy=True, max_block_ms=20_000)
+    invoices = k.topic("invoices", value=str)
+
+    def bill(customer):
+        invoices.send(customer)
+        with kraft.sync.connect(ADDRESS) as own:
+            own.topic("invoices", value=str).send(customer)
+"""
+
+
+def test_children_follow_a_redirection_under_each_start_method(tmp_path: Path) -> None:
+    tests = """
+        import multiprocessing, pytest, shop
+        from concurrent.futures import ProcessPoolExecutor
+        from contextlib import ExitStack
+
+        METHODS = multiprocessing.get_all_start_methods()
+
+        def pool(method):
+            return ProcessPoolExecutor(1, mp_context=multiprocessing.get_context(method))
+
+        @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+        @pytest.mark.kafka(brokers=1)
+        def test_billing(kafka):
+            with ExitStack() as stack:
+                older = [stack.enter_context(pool(method)) for method in METHODS]
+                for workers in older:
+                    workers.submit(int).result()
+                with kafka.redirect(shop.k):
+                    shop.invoices.create()
+                    for workers in [*older, *(stack.enter_context(pool(method)) for method in METHODS)]:
+                        workers.submit(shop.bill, "ann").result()
+            assert len(kafka.values("invoices")) == 4 * len(METHODS)
+    """
+    assert "1 passed in" in run_pytest(tmp_path, {"shop.py": SHOP, "test_it.py": tests})

@@ -1,6 +1,7 @@
 """The decorator `simulated`: virtual time, seeds, services, reports and bad input."""
 
 import asyncio
+import inspect
 import logging
 import os
 import random
@@ -247,3 +248,9 @@ def test_new_interpreters_give_the_reports_of_forks(monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("SIMULATION_START_METHOD", "thread")
     with pytest.raises(ValueError, match="must be fork or spawn"):
         report_of(draw)
+
+
+def test_the_annotations_of_a_test_are_not_evaluated() -> None:
+    async def test(sim: OnlyForTypeCheckers, tmp_path: OnlyForTypeCheckers) -> None: ...  # noqa: F821
+
+    assert list(inspect.signature(simulated(histories=1)(test)).parameters) == ["tmp_path"]
