@@ -5,10 +5,12 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
+from kafkawire.access.acls import AclOperation
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kafkawire.protocol.topics.describe_topic_partitions import DescribeTopicPartitionsRequest
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import SettingsError
@@ -92,3 +94,14 @@ def leaders_of(cluster: ClusterClient, topic: str) -> set[int]:
     """The known leaders of a topic's partitions."""
     known = cluster.topics.get(topic)
     return cluster.brokers.keys() & {partition.leader for partition in (known.partitions if known else ())}
+
+
+async def lacks_permission(cluster: ClusterClient, topic: str, operation: AclOperation) -> bool:
+    """Whether the broker says that it would refuse the operation on the topic, and then log a denial."""
+    request = DescribeTopicPartitionsRequest([DescribeTopicPartitionsRequest.TopicRequest(topic)], 1)
+    try:
+        response = await cluster.call_any(ApiKey.DESCRIBE_TOPIC_PARTITIONS, request)
+    except (KafkaError, *CONNECTION_FAILURES):
+        return False
+    granted = (described.topic_authorized_operations for described in response.topics)
+    return any(operations > 0 and not operations & 1 << operation for operations in granted)

@@ -296,7 +296,8 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         """Send each failed record of this topic back once, and return the number of records sent.
 
         A record goes to the partition in which it failed, or else `to` another topic. In its own topic, the
-        SDK's groups in which the record has not failed skip it, unless `all_groups` is set.
+        SDK's groups in which the record has not failed skip it, unless `all_groups` is set. In a compacted
+        topic, a record whose key has a newer record is left out.
 
         `group` remembers the replayed records, and is by default "kraft-replay." and this topic's name, as
         for the commands and the console. `again` also sends the replayed records. With `origins`, dead
@@ -368,7 +369,8 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
     ) -> None:
         """Create the topic. None selects the cluster's default; `config` has keys such as "retention.ms".
 
-        An existing topic raises TopicExistsError. With `exist_ok`, the existing topic stays as it is.
+        An existing topic raises TopicExistsError. With `exist_ok`, the existing topic stays as it is, and
+        raises only if it has fewer `replicas`, or keeps records less safely than the `config` says.
         """
         self.runtime.check()
         for word, count, limit in (("partitions", partitions, 1 << 31), ("replicas", replicas, 1 << 15)):
@@ -378,6 +380,7 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
             name: value if isinstance(value, str) else str(value).lower()
             for name, value in (config or {}).items()
         }
+        existed = False
         try:
             with explained():
                 await self.runtime.admin.create_topic(
@@ -389,9 +392,23 @@ class AsyncTopic[K, V](TypedTopic[K, V]):
         except TopicExistsError:
             if not exist_ok:
                 raise
+            existed = True
         with explained():
             await self.runtime.cluster.partition_count(
                 self.name, self.runtime.cluster.options.request_timeout
+            )
+        if existed and (replicas or configs):
+            await self._require_as_safe(replicas, configs)
+
+    async def _require_as_safe(self, replicas: int | None, configs: Mapping[str, str]) -> None:
+        from kraft.sdk.existing_topics import shortfalls
+
+        with explained():
+            found = await shortfalls(self.runtime, self.name, replicas, configs)
+        if found:
+            raise TopicExistsError(
+                f"Topic {self.name!r} exists, and is less safe than requested: it has {'; '.join(found)}. "
+                "Change the topic with `kraft topics alter` or `kraft reassign`, or ask for less."
             )
 
     async def delete(self) -> None:

@@ -210,6 +210,7 @@ async def create(
             validate_only=not part.proceeds(f"create {name}", Impact.ADDS),
         )
         if not topic.created:
+            await changes.require_as_safe(part.target, name, replication_factor, configs)
             part.show(topic, lambda: [f"{name} exists already"], [name])
             requested = partitions, replication_factor, configs
             part.warn(*await changes.creation_differences(part.target, topic, *requested))

@@ -38,10 +38,11 @@ def test_a_stricter_retention_counts_the_records_that_it_deletes(cli, name) -> N
 def test_an_existing_topic_is_compared_with_the_request(cli, name) -> None:
     cli("topics create -p 2 -r 1 -c retention.ms=1d", name)
     assert cli("topics create --if-not-exists -p 2 -c retention.ms=24h", name).stderr == ""
-    assert cli("topics create --if-not-exists -p 3 -r 1 -c retention.ms=2d", name).stderr.splitlines() == [
+    assert cli("topics create --if-not-exists -p 3 -r 1 -c retention.ms=1h", name).stderr.splitlines() == [
         f"warning: {name} keeps partitions 2 instead of 3",
-        f"warning: {name} keeps retention.ms 86400000 instead of 2d",
+        f"warning: {name} keeps retention.ms 86400000 instead of 1h",
     ]
+    assert "less safe" in cli("topics create --if-not-exists -c retention.ms=2d", name, status=1).stderr
 
 
 @pytest.mark.cluster

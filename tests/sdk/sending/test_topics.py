@@ -3,6 +3,7 @@
 import pytest
 
 import kraft
+from kraft.sdk.existing_topics import weaker_keys
 
 
 async def test_the_life_of_a_topic(bootstrap: str, name: str) -> None:
@@ -32,3 +33,40 @@ async def test_a_missing_topic(bootstrap: str, name: str) -> None:
 def test_a_wrong_name(wrong: str) -> None:
     with pytest.raises(kraft.UsageError, match="not a topic name"):
         kraft.connect("127.0.0.1:9092").topic(wrong)
+
+
+async def test_exist_ok_refuses_a_topic_that_is_less_safe(bootstrap: str, name: str) -> None:
+    async with kraft.connect(bootstrap) as k:
+        topic = k.topic(name)
+        await topic.create(replicas=1, config={"retention.ms": 60_000})
+        await topic.create(replicas=1, config={"retention.ms": 1000, "segment.ms": 5}, exist_ok=True)
+        with pytest.raises(
+            kraft.TopicExistsError, match=r"1 replica, not 3; cleanup\.policy=delete, not compact"
+        ):
+            await topic.create(replicas=3, config={"cleanup.policy": "compact"}, exist_ok=True)
+
+
+@pytest.mark.parametrize(
+    ("actual", "wanted", "is_weaker"),
+    [
+        ({}, {"retention.ms": "-1"}, True),
+        ({}, {"retention.ms": "100"}, False),
+        ({"retention.ms": "-1"}, {"retention.ms": "500"}, False),
+        ({"retention.bytes": "5"}, {"retention.bytes": "6"}, True),
+        ({"cleanup.policy": "compact"}, {"retention.ms": "-1"}, False),
+        ({"cleanup.policy": "compact"}, {"cleanup.policy": "delete"}, True),
+        ({"cleanup.policy": "compact,delete"}, {"cleanup.policy": "compact"}, True),
+        ({}, {"cleanup.policy": "delete, compact"}, False),
+        ({"retention.ms": "-1"}, {"cleanup.policy": "compact"}, False),
+        ({}, {"min.insync.replicas": "3"}, True),
+        ({}, {"min.insync.replicas": "1"}, False),
+    ],
+)
+def test_the_settings_that_are_less_safe(actual: dict, wanted: dict, is_weaker: bool) -> None:
+    usual = {
+        "cleanup.policy": "delete",
+        "retention.ms": "100",
+        "retention.bytes": "-1",
+        "min.insync.replicas": "2",
+    }
+    assert list(weaker_keys(usual | actual, wanted)) == (list(wanted) if is_weaker else [])

@@ -14,7 +14,7 @@ from kraft.admin.operations.configs.changes import (
     plan_config_change,
 )
 from kraft.admin.operations.configs.reading import ConfigScope, topic_values
-from kraft.admin.operations.errors import OperationError, check, invalid, stale_plan
+from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, stale_plan, translated
 from kraft.admin.operations.requests import retry_while_unavailable
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.batches import NewTopic, add_partitions, new_topic, request_topics
@@ -28,6 +28,7 @@ from kraft.admin.operations.topics.lookup import (
     wait_for_topic,
 )
 from kraft.admin.operations.units import parse_config_value
+from kraft.sdk.existing_topics import shortfalls
 
 
 class TopicCreation(msgspec.Struct, frozen=True):
@@ -91,6 +92,20 @@ async def default_factor(target: Target, name: str) -> int:
         return (await create_topic(target, name, validate_only=True)).replication_factor or 0
     except OperationError:  # the creation itself reports what is wrong
         return 0
+
+
+async def require_as_safe(
+    target: Target, name: str, replication_factor: int, configs: Mapping[str, str]
+) -> None:
+    """Raise OperationError if an existing topic is less safe than the requested topic would be."""
+    replicas = replication_factor if replication_factor > 0 else None
+    values = {key: parse_config_value(key, text) for key, text in configs.items()}
+    with translated():
+        found = await shortfalls(target.client.runtime, name, replicas, values)
+    if found:
+        reason = f"{name} exists, and is less safe than requested: it has {'; '.join(found)}"
+        advice = "Change the topic with `kraft topics alter` or `kraft reassign`, or ask for less."
+        raise OperationError(FailureKind.CONFLICT, reason, advice)
 
 
 async def creation_differences(
