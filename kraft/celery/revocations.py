@@ -9,11 +9,11 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.celery.envelopes import as_revoked, revoked_here, schedule_of, task_of
 from kraft.celery.spans import read_span, span_feed
 from kraft.celery.topics import Topics
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.sdk.errors import explained
 from kraft.sdk.flows.delay_format import delay_topic, tombstone, unwrapped
 from kraft.sdk.outgoing import EncodedRecord

@@ -7,8 +7,8 @@ import asyncio
 import logging
 
 from kafkawire.errors import KafkaError
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.celery.options import LARGE_RECORD, TransportOptions
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.sdk.config_requests import TOPIC, alter_configs, await_configs, leaders_of
 from kraft.sdk.errors import RecordTooLargeError, explained
 from kraft.sdk.flows.dead_letters import REASON_BYTES

@@ -22,10 +22,9 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.murmur import divide_by_key, partition_for_key
-from kafkawire.priorities import split_priority
+from kafkawire.priorities import served_topic
 from kafkawire.records import NewRecord
 from kraft.client.cluster import ClusterClient
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import OutcomeUnknownError, replaced
 from kraft.client.producer import IdempotentProducer
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
@@ -65,11 +64,6 @@ async def _drop_settled(pending: Pending) -> None:
         pending.rotate(-1)
 
 
-def _addressed_topic(topic: str) -> str:
-    """The topic that the application has named, also for a record in a delay topic or a priority topic."""
-    return split_priority(topic.removeprefix(DELAY_PREFIX))[0]
-
-
 class RecordSender:
     """The producer of one client, which independent tasks share."""
 
@@ -95,10 +89,10 @@ class RecordSender:
 
     def enter_new_cluster(self, topics_with_schema_ids: Collection[str]) -> None:
         """Fail the buffered records that the cluster which has replaced the former cluster cannot take."""
-        outdated = {_addressed_topic(topic) for topic in topics_with_schema_ids}
+        outdated = {served_topic(topic) for topic in topics_with_schema_ids}
         self._outdated_at |= dict.fromkeys(outdated, self._cluster.replacements)
         for topic, partition in self._outbox.waiting_partitions():
-            if _addressed_topic(topic) in outdated:
+            if served_topic(topic) in outdated:
                 self._outbox.fail(topic, partition, replaced(f"{topic}-{partition}"))
         if self._moving is None or self._moving.done():
             self._moving = asyncio.create_task(self._find_waiting_partitions())
@@ -206,7 +200,7 @@ class RecordSender:
         if self._closed:
             raise ClientClosedError(CLOSED)
         is_replaced = self._cluster.replacements != encoded_at
-        if is_replaced and self._outdated_at.get(_addressed_topic(topic), 0) > encoded_at:
+        if is_replaced and self._outdated_at.get(served_topic(topic), 0) > encoded_at:
             raise explain(replaced(topic))
         if topic not in self._outbox.rotation:  # short-lived clients must not all start at partition 0
             self._outbox.rotation[topic] = wall_clock_ms() % count

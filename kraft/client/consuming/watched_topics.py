@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Iterable, Sequence
 
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.bell import Bell
 from kraft.client.cluster import ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
@@ -15,9 +16,6 @@ _log = logging.getLogger(__name__)
 
 TopicSelection = Sequence[str] | re.Pattern[str]
 """Topic names, or a pattern that matches whole names. A pattern never selects internal or delay topics."""
-
-DELAY_PREFIX = "kraft-delayed."
-"""The start of the name of a topic in which delayed records wait."""
 
 _MISSES = 3
 """Consecutive metadata responses without a topic before the topic counts as missing. A broker may lag."""

@@ -19,10 +19,10 @@ from contextlib import suppress
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError, error_name
+from kafkawire.priorities import DELAY_PREFIX
 from kafkawire.produce import ProduceResult
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Backoff, Leader
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import closed, replaced
 from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer

@@ -5,8 +5,8 @@ from typing import Annotated
 
 import msgspec
 
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.cluster import describe_topics
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime

@@ -19,10 +19,10 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.cluster import describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.group_consumer import Partitions
 from kraft.client.retries import RESTARTS, Backoff
 from kraft.sdk.errors import UnknownTopicError

@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from kafkawire.errors import KafkaError
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import (
     DENIED,

@@ -10,6 +10,7 @@ from functools import lru_cache, partial
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.priorities import priority_topics_of
 from kraft.client.bell import Bell
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.retries import Backoff
@@ -21,7 +22,6 @@ from kraft.sdk.runtime import ClientRuntime
 _log = logging.getLogger(__name__)
 
 
-_LONGEST_NAME = 249
 _LOOKUP_INTERVAL = 2.0
 _NAMES_PER_SECOND = 200
 """A worker of many topics lengthens the interval, so that its lookups keep this rate."""
@@ -39,8 +39,7 @@ def checked_priority(priority: int) -> int:
 @lru_cache(1024)
 def _names_of(topic: str) -> tuple[str, ...]:
     """The names that the topic's priority topics can have, highest priority first."""
-    names = (priority_topic(topic, priority) for priority in reversed(PRIORITIES) if priority)
-    return () if split_priority(topic)[1] else tuple(name for name in names if len(name) <= _LONGEST_NAME)
+    return tuple(priority_topics_of(topic))
 
 
 class _Watches:

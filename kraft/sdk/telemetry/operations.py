@@ -24,8 +24,8 @@ from opentelemetry.trace import (
 )
 
 from kafkawire.errors import KafkaError
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.cluster import ClusterClient, parse_bootstrap
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.errors import SettingsError
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.telemetry.instruments import (

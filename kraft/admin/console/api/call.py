@@ -6,13 +6,13 @@ from functools import partial
 import msgspec
 
 from kafkawire.access.acls import AclOperation
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.admin.console.guard import ApiError
 from kraft.admin.console.login.sessions import SessionStore
 from kraft.admin.console.permissions import EVERY, ConsoleUser, GuardedResource, ResourceAction
 from kraft.admin.console.state import ConsoleState
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 
 
 class PlanPreview[PlanT](msgspec.Struct, frozen=True):

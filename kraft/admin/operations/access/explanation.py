@@ -10,12 +10,12 @@ from kafkawire.access import acls as coded
 from kafkawire.access.authorizer import Authorizer, Reason, parse_super_users
 from kafkawire.access.hosts import host_matches, java_address, network_of
 from kafkawire.access.index import AclIndex
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.admin.operations.access.acl_selection import Acl, AclSelection
 from kraft.admin.operations.access.acls import codes_of, list_acls
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.errors import OperationError, invalid
 from kraft.admin.operations.target import Target
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 
 _SUPER_USERS: Final = "super.users"
 _ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"

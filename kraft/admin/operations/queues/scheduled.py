@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from kafkawire.priorities import DELAY_PREFIX
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.groups.progress import GroupDetails
 from kraft.admin.operations.name_patterns import matches
@@ -19,7 +20,6 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.offsets import LATEST, list_offsets
 from kraft.client.cluster import CachedTopic
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.sharing.priorities import priority_topic, split_priority
 from kraft.process.clock import SystemClock
 from kraft.sdk.flows.delay_format import delay_topic

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from coordinator.patterns import matching
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic
+from kafkawire.priorities import DELAY_PREFIX
 from kafkawire.records import DecodedRecord
 from kraft.client.cluster import describe_topics
 from kraft.client.consumer import Consumer
@@ -21,7 +22,6 @@ from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.groups.requests import committed_topics, fetch_offsets
 from kraft.client.consuming.membership import GroupMetadata, GroupOptions
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
-from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.group_consumer import GroupConsumer
 from kraft.client.producing.batches import headers_size
