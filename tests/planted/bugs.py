@@ -211,7 +211,7 @@ BUGS = {
         "timestamp < self._expired_before",
         "timestamp < 0",
         "admin/records/test_doubts.py",
-        "test_records_past_the_retention_give_one_warning[kraft]",
+        "test_records_past_the_retention_are_refused[kraft]",
     ),
     "tombstone-misses-silently": PlantedEdit(
         "kraft.admin.operations.records.write_checks:WriteCheck._of_keys",

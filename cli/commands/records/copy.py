@@ -27,6 +27,7 @@ from kraft.admin.operations.records.copying.planning import (
     copyable_topics,
     destination_name,
     plan_copy,
+    with_side_topics,
 )
 from kraft.admin.operations.records.copying.running import CopyReport, CopyRun, apply_copy
 from kraft.admin.operations.records.copying.stored_offsets import parse_offsets, translate_stored
@@ -229,10 +230,11 @@ async def _copy(
     clusters = session.target, receiver.target
 
     async def discover() -> Queries:
-        return _by_destination(query, await copyable_topics(*clusters, pattern), pattern)
+        found = topics or await copyable_topics(*clusters, pattern)
+        return await with_side_topics(session.target, _by_destination(query, found, pattern))
 
     names = session.previewed(topics or await copyable_topics(*clusters, pattern))
-    queries = _by_destination(query, names, pattern)
+    queries = await with_side_topics(session.target, _by_destination(query, names, pattern))
     plan = await plan_copy(*clusters, queries, choices)
     session.warn(*plan.warnings, _NEW_OFFSETS)
     if not receiver.proceeds(f"copy records to {receiver.context.name}"):
@@ -244,9 +246,7 @@ async def _copy(
         on_progress = _reporter(session, len(plan.warnings), bar.update)
         if choices.follow:
             run = CopyRun(*clusters, plan, on_progress)
-            report = await _follow(
-                session, CopyFollower(*clusters, run, choices, queries, None if topics else discover)
-            )
+            report = await _follow(session, CopyFollower(*clusters, run, choices, queries, discover))
         else:
             report = await apply_copy(*clusters, plan, on_progress)
     _conclude(session, report)

@@ -99,6 +99,9 @@ _Timestamp = Annotated[
 _Tombstone = Annotated[
     bool, typer.Option("--tombstone", help="Write a null value, which deletes --key in a compacted topic")
 ]
+_MayExpire = Annotated[
+    bool, typer.Option("--allow-expired", help="Also write records that retention will delete at once")
+]
 _Format = Annotated[
     str,
     typer.Option(
@@ -185,6 +188,7 @@ async def produce(
     partitioner: PartitionerOption = None,
     timestamp: _Timestamp = None,
     tombstone: _Tombstone = False,
+    may_expire: _MayExpire = False,
     rate: RateOption = None,
     value_format: _Format = "auto",
     subject: _Subject = None,
@@ -214,7 +218,7 @@ async def produce(
         _Encoding(key_format, key_subject, None, key_message),
         _Encoding(value_format, subject, version, message),
     )
-    sink = await _open_sink(session, topic, rate, partitioner, encodings)
+    sink = await _open_sink(session, topic, rate, partitioner, encodings, may_expire=may_expire)
     file = None if file == Path("-") else file
     if is_csv and not tombstone:
         csv = _csv_options(sink, form, flags, delimiter, key_field, infers_types)
@@ -269,10 +273,13 @@ async def _open_sink(
     rate: float | None,
     partitioner: str | None,
     encodings: tuple[_Encoding, _Encoding],
+    *,
+    may_expire: bool,
 ) -> RecordSink:
-    hashing = Partitioner.MURMUR2 if partitioner is None else parse_partitioner(partitioner)
+    named = None if partitioner is None else parse_partitioner(partitioner)
+    hashing = named or Partitioner.MURMUR2
     try:
-        check = await WriteCheck.prepare(session.target, topic, hashing)
+        check = await WriteCheck.prepare(session.target, topic, named, may_expire=may_expire)
     except OperationError as error:
         if error.kind is FailureKind.NOT_FOUND:  # producers of Kafka's clients may create a missing topic
             error.next_step += shell_safe(
@@ -300,7 +307,9 @@ async def _write(
                     await take(draft)
             if not drafts:
                 await send_input(session, sink, maker, file)
+            await sink.check.require_placement()  # for the later records of a pipe
     if session.is_preview:
+        await sink.require_harmless()
         session.proceeds(f"write {counted(sink.count, 'record')} to {sink.writer.topic.name}", Impact.ADDS)
         sink.warn(*await sink.check.finish())
         return

@@ -21,6 +21,7 @@ from kraft.admin.operations.records.replay.plans import HeaderChanges, ReplayPla
 from kraft.admin.operations.records.replay.running import apply_replay
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_size, format_time
+from kraft.sdk.flows.replay.destinations import superseded_text
 
 noun = Noun()
 
@@ -135,6 +136,8 @@ async def _preview_or_apply(session: Invocation, plan: ReplayPlan, rate: float |
     if plan.letters and plan.letters.replayed and not plan.letters.again:
         replayed = counted(plan.letters.replayed, "dead letter")
         session.note(f"Left out: {replayed} replayed before. --again repeats a replay.")
+    if plan.letters and plan.letters.superseded:
+        session.note(superseded_text(plan.letters.superseded))
     if not session.is_preview:
         await require_known_origins(session.target, plan)
     if session.is_preview and not plan.count:

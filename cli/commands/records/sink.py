@@ -36,6 +36,7 @@ class RecordSink:
         self._is_plain = not (keys.checks or values.checks)
         self._is_registered = keys.is_registered and values.is_registered
         self._may_delete = False
+        self._is_vetted = False
 
     def allow_tombstones(self, subject: str) -> None:
         """Pass the gate for deleting keys, once; raises OperationError."""
@@ -45,19 +46,28 @@ class RecordSink:
 
     async def vet(self, draft: RecordDraft) -> None:
         """Raise the OperationError that `send` would raise, and write nothing."""
-        self._prepared(draft)
+        self.check.see(self._prepared(draft))
+        self._is_vetted = True
 
     async def send(self, draft: RecordDraft) -> None:
         """Encode and queue a record. A new schema is registered once a record has fitted it."""
         record = self._prepared(draft)
+        if not self._is_vetted:
+            self.check.see(record)
         if not self._session.is_preview:
+            if not self.count:
+                await self.require_harmless()
             if not self._is_registered:
                 await self._register()
                 record = self._prepared(draft)
             await self.writer.send(record)
         self.count += 1
-        self.check.see(record)
         self.warn(*self.check.notes)
+
+    async def require_harmless(self) -> None:
+        """Raise OperationError for the records so far: all of a file or of arguments, or a pipe's first."""
+        self.check.require_room()
+        await self.check.require_placement()
 
     def warn(self, *doubts: str) -> None:
         """Print the new doubts, up to a limit."""

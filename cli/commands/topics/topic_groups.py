@@ -28,7 +28,8 @@ async def with_groups(session: Invocation, topic: TopicDetail, observe_ms: int) 
     groups = list[GroupDetails]()
     try:
         listed = await list_groups(session.target, topics=await require_topics(session.target, [name]))
-        own = [within_topic(group, name) for group in listed.groups if name in group.topics]
+        consumers = (group for group in listed.groups if not group.remembers_replays)
+        own = [within_topic(group, name) for group in consumers if name in group.topics]
         groups = await observed(session, own, observe_ms)
         gaps = await hidden_groups(session.target) + listed.gaps
     except OperationError as error:

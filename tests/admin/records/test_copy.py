@@ -257,3 +257,13 @@ async def test_all_topics_leave_out_their_copies_only_within_a_cluster(own_clust
     assert (await cli.run(copy)).stdout.split() == [copied]
     assert (await cli.run(f"{copy} --to {target.address}")).stdout.split() == [copied, f"{name}.{copied}"]
     assert "onto itself" in (await cli.run(f"copy --all -b {source.address}", status=2)).stderr
+
+
+@pytest.mark.parametrize("pattern", ["{topic}-2", "NAME-2"])
+async def test_a_copy_has_the_urgent_and_the_scheduled_tasks(cli, target, name, pattern):
+    await fill(target, name)
+    jobs = target.client.topic(name)
+    await jobs.send(b"urgent", priority=1)
+    await jobs.send(b"tomorrow", after=86_400)
+    copied = await cli.run_json(f"copy {name} --execute --as", pattern.replace("NAME", name))
+    assert copied["records"] == {f"{name}-2": 0, f"{name}-2.priority-plus-1": 1, f"kraft-delayed.{name}-2": 1}

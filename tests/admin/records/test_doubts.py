@@ -29,10 +29,11 @@ async def live_keys(target, name: str) -> list[str]:
 async def test_a_tombstone_that_misses_its_key_says_how_to_meet_it(cli, target, name):
     await written_by_librdkafka(target, name)
     delete = f"produce {name} --key user-1 --tombstone"
-    (warning,) = (await cli.run(delete)).stderr.splitlines()
-    assert "key 'user-1' keeps its value in partition" in warning
-    assert warning.endswith("Pass --partitioner crc32.")
-    assert "user-1" in await live_keys(target, name)
+    refusal = (await cli.run(delete, status=1)).stderr
+    assert "key 'user-1' keeps its value in partition" in refusal
+    assert "Pass --partitioner crc32." in refusal
+    assert await has_records(target, name, len(KEYS))
+    assert "keeps its value" in (await cli.run(delete, "--partitioner", "murmur2")).stderr
     assert (await cli.run(delete, "--partitioner", "crc32")).stderr == ""
     assert "user-1" not in await live_keys(target, name)
     assert "--partitioner" in (await cli.run(delete, "-X", "partitioner=consistent", status=2)).stderr
@@ -52,8 +53,11 @@ async def test_each_partitioner_meets_the_keys_of_librdkafka(cli, target, name, 
 async def test_values_for_a_compacted_topic_are_checked_like_tombstones(cli, target, name):
     await written_by_librdkafka(target, name)
     await fill(target, f"{name}-2", [RecordDraft(b"new", b"user-1")])
-    assert "keeps its value" in (await cli.run(f"replay {name}-2 --to {name}")).stderr
-    assert "are placed by crc32" in (await cli.run(f"produce {name} v --key unseen")).stderr
+    assert "keeps its value" in (await cli.run(f"replay {name}-2 --to {name}", status=1)).stderr
+    assert "are placed by crc32" in (await cli.run(f"produce {name} v --key unseen", status=1)).stderr
+    piped = await cli.run(f"produce {name} -K :", input="user-1:new\n", status=1)
+    assert "keeps its value" in piped.stderr
+    assert await has_records(target, name, len(KEYS))
 
 
 async def test_a_tombstone_that_removes_nothing_says_so(cli, target, name):
@@ -65,15 +69,21 @@ async def test_a_tombstone_that_removes_nothing_says_so(cli, target, name):
     ]
 
 
-async def test_records_past_the_retention_give_one_warning(cli, target, name):
+async def test_records_past_the_retention_are_refused(cli, target, name, tmp_path):
     await fill(target, name, numbered(range(3)))
     await fill(target, f"{name}-2", retention_ms="604800000")
-    assert "past the retention" in (await cli.run(f"replay {name} --to {name}-2 --keep-timestamps")).stderr
+    replay = await cli.run(f"replay {name} --to {name}-2 --keep-timestamps --execute", status=1)
+    assert "past the retention" in replay.stderr
     assert "warning" not in (await cli.run(f"replay {name} --to {name}-2")).stderr
     backup = (await cli.run(f"consume {name} --exit -o json")).stdout
-    (warning,) = (await cli.run(f"produce {name}-2", input=backup)).stderr.splitlines()
-    assert f"past the retention of {name}-2 (7d)" in warning
-    assert "--timestamp now" in warning
+    refusal = (await cli.run(f"produce {name}-2", input=backup, status=1)).stderr
+    assert f"past the retention of {name}-2 (7d)" in refusal
+    assert "--timestamp now" in refusal
+    (file := tmp_path / "last-is-old.jsonl").write_text(json.dumps({"key": "a", "value": 1}) + "\n" + backup)
+    await cli.run(f"produce {name}-2 -i records --file", file, status=1)
+    await cli.run(f"copy {name} --as {name}-2 --execute", status=1)
+    assert await has_records(target, f"{name}-2", 0)
+    assert (await cli.run(f"produce {name}-2 --allow-expired", input=backup)).stderr == ""
     assert (await cli.run(f"produce {name}-2 --timestamp now", input=backup)).stderr == ""
     assert (await cli.run(f"produce {name}", input=backup)).stderr == ""
 
@@ -93,6 +103,14 @@ async def test_an_import_that_the_topic_changes_gives_a_warning(cli, target, nam
         for n, key in enumerate(KEYS)
     )
     assert warning in (await cli.run(f"produce {name} -i records", input="\n".join(lines))).stderr
+
+
+async def test_a_file_beyond_the_size_of_the_retention_is_refused(cli, target, name, tmp_path):
+    await fill(target, name, retention_bytes="10")
+    (file := tmp_path / "lines").write_text("123456\n123456\n")
+    assert "retention.bytes" in (await cli.run(f"produce {name} --file", file, status=1)).stderr
+    assert await has_records(target, name, 0)
+    assert (await cli.run(f"produce {name} --allow-expired --file", file)).stderr == ""
 
 
 async def test_a_condition_without_effect_is_named(cli, target, name):

@@ -108,13 +108,39 @@ async def test_each_group_gets_its_records_once_at_any_limit(target, name, monke
 
 
 @each_way
-async def test_a_compacted_topic_gets_a_warning_and_no_address(cli, target, name, way, caplog):
-    await fill(target, name, cleanup_policy="compact")
-    await fill(target, f"{name}.failed", [letter(name, 0, "bill")])
-    assert "is compacted" in (await cli.run(f"replay {name}.failed")).stderr
+async def test_a_compacted_topic_gets_no_address_and_keeps_its_newer_values(cli, target, name, way, caplog):
+    stored = [RecordDraft(b"%d" % number, b"k%d" % number) for number in range(3)]
+    newer = [RecordDraft(b"40", b"k0"), RecordDraft(None, b"k2")]
+    await fill(target, name, [*stored, *newer], cleanup_policy="compact")
+    await fill(target, f"{name}.failed", [letter(name, number, "bill") for number in range(3)])
+    left_out = "Left out: 2 dead letters whose keys have a newer record"
+    assert left_out in (await cli.run(f"replay {name}.failed")).stderr
     await replay(cli, target, name, way)
-    assert way == "command" or "is compacted" in caplog.text
-    assert await read_by(target, name, "other") == [0]
+    assert way == "command" or left_out in caplog.text
+    async with target.client.topic(name).read(group=f"{name}-other", until_end=True) as records:
+        assert [record.raw_key async for record in records][5:] == [b"k1"]
+    assert "3 dead letters replayed before" in (await cli.run(f"replay {name}.failed")).stderr
+
+
+async def test_in_another_compacted_topic_the_timestamps_decide(cli, target, name):
+    stored = [
+        RecordDraft(b"old", b"k0", timestamp=EPOCH - 1),
+        RecordDraft(b"new", b"k1", timestamp=EPOCH + 1),
+    ]
+    await fill(target, f"{name}-2", stored, cleanup_policy="compact")
+    await fill(target, f"{name}.failed", [letter(name, number, "bill") for number in range(2)])
+    await cli.run(f"replay {name}.failed --to {name}-2 --execute")
+    assert await target.client.topic(f"{name}-2").values() == [b"old", b"new", b"0"]
+
+
+async def test_the_group_of_the_replays_says_what_it_is(cli, target, name):
+    await fill(target, name)
+    await fill(target, f"{name}.failed", [letter(name, 0, "bill")])
+    await replay(cli, target, name, "sdk")
+    group = f"kraft-replay.{name}.failed"
+    assert "remembers replays" in (await cli.run(f"groups describe {group}")).stdout
+    assert group not in (await cli.run(f"topics describe {name}.failed")).stdout
+    assert "remembers which dead letters" in (await cli.run(f"groups delete {group} --dry-run")).stderr
 
 
 async def test_a_kept_timestamp_is_that_of_the_failed_record(cli, target, name):

@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.private.queues import TaskCounts
+from kafkawire.task_errors import REPLAY_GROUP_PREFIX
 from kraft.admin.operations.groups.members import GroupMember
 from kraft.admin.operations.safe_text import counted
 
@@ -84,6 +85,11 @@ class GroupDetails(msgspec.Struct, frozen=True):
         """Whether the group has members."""
         return self.state not in ("Empty", "Dead")
 
+    @property
+    def remembers_replays(self) -> bool:
+        """Whether the group is no consumer, and only marks the replayed dead letters of a topic."""
+        return self.group_id.startswith(REPLAY_GROUP_PREFIX)
+
 
 def with_lag(partition: PartitionLag) -> PartitionLag:
     """Compare the committed offset with the log's start and end."""
@@ -110,6 +116,7 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     deleted = sum(partition.deleted for partition in offsets)
     uncommitted = sum(partition.has_assumed_lag for partition in offsets)
     notes = {
+        "remembers replays": group.remembers_replays,
         f"{counted(stuck, 'partition')} stuck": stuck,
         f"no offset in {counted(uncommitted, 'partition')}": uncommitted,
         f"{deleted:,} deleted unread": deleted,

@@ -43,6 +43,11 @@ def reruns_without_state(group: GroupDetails, topics: Collection[str] | None = N
 
 def deletion_warnings(group: GroupDetails, topics: Collection[str] | None = None) -> tuple[str, ...]:
     """The warning before the deletion of a group's state."""
+    if group.remembers_replays:
+        return (
+            f"Group {group.group_id!r} is no consumer: it remembers which dead letters were replayed. "
+            "Without it, the next replay sends those that are still in their topic again.",
+        )
     if not (tasks := reruns_without_state(group, topics)):
         return ()
     return (

@@ -14,7 +14,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import DecodedRecord
 from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
-from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid
+from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
 from kraft.admin.operations.queues.listing import share_group
 from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
 from kraft.admin.operations.records.decoding.values import DecodedValue
@@ -83,7 +83,8 @@ class LetterReplay(msgspec.Struct, frozen=True):
 
     `destinations` has the count for each of the chosen `topics`. `cursor` fixes the offsets, so dead letters
     that arrive after the preview stay. `replayed` counts the dead letters of earlier replays, which are only
-    removed, unless the replay is `again`. `audience` says who reads the tasks.
+    removed, unless the replay is `again`. `audience` says who reads the tasks. `superseded` counts the dead
+    letters that are not sent either, because their keys have newer records in a compacted topic.
     """
 
     queue: str
@@ -100,6 +101,7 @@ class LetterReplay(msgspec.Struct, frozen=True):
     again: bool
     all_groups: bool = False
     audience: str | None = None
+    superseded: int = 0
 
 
 async def dead_letter_topic(target: Target, queue: str) -> str:
@@ -245,8 +247,9 @@ async def plan_dead_letter_replay(
     marks = await read_marks(target, topic.name)
     destinations = Counter[str]()
     replayed = 0
+    superseded = 0
     failed = FailedRecords()
-    checks = ReplayDestinations(target.cluster, all_groups=all_groups)
+    checks = ReplayDestinations(target.client.runtime, topic.name, all_groups=all_groups)
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
             for partition, dead_letter in matches:
@@ -257,13 +260,18 @@ async def plan_dead_letter_replay(
                 if origin is not None:
                     is_replayed = dead_letter.offset in marks.get(partition, ())
                     replayed += is_replayed
-                    if (again or not is_replayed) and failed.add(partition, dead_letter):
+                    if is_replayed and not again:
+                        continue
+                    with translated():
+                        is_superseded = await checks.is_superseded(
+                            partition, dead_letter.offset, origin.topic
+                        )
+                    superseded += is_superseded
+                    if not is_superseded and failed.add(partition, dead_letter):
                         destinations[origin.topic] += 1
             if destinations.total() == limit:
                 break
     removed = 0 if keeps_letters else sorter.removable
-    for destination in destinations:
-        await checks.check(destination)
     notes = [*sorter.notes(), *checks.notes]
     if not marks and removed < destinations.total():
         notes.append(unmarked_note(topic.name))
@@ -284,6 +292,7 @@ async def plan_dead_letter_replay(
         again=again,
         all_groups=all_groups,
         audience=audience_text([checks.addressees(destination, [queue]) for destination in destinations]),
+        superseded=superseded,
     )
 
 
@@ -316,7 +325,8 @@ async def apply_dead_letter_replay(
         async for letters in steps:
             for letter in letters:
                 origin = sorter.origin_of(letter.record)
-                if origin is not None and (plan.again or not sender.is_replayed(letter)):
+                is_due = plan.again or not sender.is_replayed(letter)
+                if origin is not None and is_due and not await sender.passes_over(letter, origin.topic):
                     if task := await sender.restored(letter.record, origin):
                         await sender.send(letter, task, again=plan.again)
                     else:
@@ -339,4 +349,16 @@ async def apply_dead_letter_replay(
             )
             raise
     notes = tuple(dict.fromkeys(plan.notes + (() if removed == plan.count else sender.notes)))
-    return replace(plan, count=count, removed=removed, destinations=dict(sender.sent), notes=notes)
+    if count < plan.count:
+        missing = counted(plan.count - count, "previewed task")
+        notes += (
+            f"{missing} not sent: another replay has sent them meanwhile, or they are gone or outdated",
+        )
+    return replace(
+        plan,
+        count=count,
+        removed=removed,
+        destinations=dict(sender.sent),
+        notes=notes,
+        superseded=sender.superseded,
+    )

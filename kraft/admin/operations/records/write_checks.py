@@ -1,4 +1,8 @@
-"""Names the doubts about records that a broker accepts, but that may not have the effect that is meant."""
+"""Checks records that a broker accepts, but that may not have the effect that is meant.
+
+Records that retention would delete at once are refused, and so are keys that the default partitioner would
+put beside their earlier records. The other doubts become notes.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing, suppress
@@ -8,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.access.acls import AclOperation
-from kraft.admin.operations.errors import FAILURES, explain_failure
+from kraft.admin.operations.errors import FAILURES, FailureKind, OperationError, explain_failure
 from kraft.admin.operations.records.copying.topic_configs import PINNED_KEYS, TIMESTAMP_TYPE, retention_limit
 from kraft.admin.operations.records.decoding.values import plain_value
 from kraft.admin.operations.records.known_topics import known_topic
@@ -50,7 +54,8 @@ class _Sightings(msgspec.Struct):
 class WriteCheck:
     """Sees the records for one topic, before or after they are written. `notes` grows with each doubt.
 
-    `configs` is empty if the login may not read them.
+    `configs` is empty if the login may not read them. `partitioner` is None unless the user has named one.
+    With `may_expire`, the user wants the records even if retention deletes them at once.
     """
 
     def __init__(
@@ -59,7 +64,9 @@ class WriteCheck:
         topic: str,
         partitions: int,
         configs: Mapping[str, str],
-        partitioner: Partitioner,
+        partitioner: Partitioner | None,
+        *,
+        may_expire: bool = False,
     ) -> None:
         self.configs = configs
         self.is_compacted = "compact" in configs.get("cleanup.policy", "")
@@ -67,7 +74,11 @@ class WriteCheck:
         self._target = target
         self._topic = topic
         self._partitions = partitions
-        self._partitioner = partitioner
+        self._partitioner = partitioner or Partitioner.MURMUR2
+        self._has_named_partitioner = partitioner is not None
+        self._may_expire = may_expire
+        self._key_notes: list[str] | None = None
+        """None until the topic has been searched for the keys so far."""
         self._expired_before = wall_clock_ms() - (
             retention_limit(configs, "retention.ms") if configs else _DAY_MS
         )
@@ -82,7 +93,7 @@ class WriteCheck:
 
     @classmethod
     async def prepare(
-        cls, target: Target, topic: str, partitioner: Partitioner = Partitioner.MURMUR2
+        cls, target: Target, topic: str, partitioner: Partitioner | None = None, *, may_expire: bool = False
     ) -> Self:
         """Look up the topic; raises OperationError."""
         partitions = len((await known_topic(target, topic)).partitions)
@@ -90,10 +101,10 @@ class WriteCheck:
         with suppress(*FAILURES):  # a login that may write need not have the right to describe configs
             if not await lacks_on_topic(target, topic, AclOperation.DESCRIBE_CONFIGS):
                 configs = await Admin(target.cluster).effective_configs(topic, PINNED_KEYS)
-        return cls(target, topic, partitions, configs, partitioner)
+        return cls(target, topic, partitions, configs, partitioner, may_expire=may_expire)
 
     def see(self, draft: RecordDraft) -> None:
-        """Take note of a record. A doubt about its timestamp is in `notes` at once."""
+        """Take note of a record, and of a doubt about its time. Raises OperationError if it has expired."""
         key = draft.key
         value = draft.value
         partition = draft.partition
@@ -112,24 +123,43 @@ class WriteCheck:
             self._placed[key] = partition
         keys = self._deleted if value is None else self._updated
         if (value is None or self.is_compacted) and len(keys) < MAX_KEYS:
+            self._key_notes = None
             self._uses_hash |= partition is None
             keys[key] = (
                 self._partitioner.partition_of(key, self._partitions) if partition is None else partition
             )
 
-    async def finish(self) -> tuple[str, ...]:
-        """Look for the keys in the topic, and return all notes."""
-        self.notes += self._of_all_records()
+    def require_room(self) -> None:
+        """Raise OperationError if the records so far, written at once, exceed the topic's retention."""
+        if (excess := self._of_size()) and not self._may_expire:
+            advice = "Raise retention.bytes first, or accept the loss with `produce --allow-expired`."
+            raise OperationError(FailureKind.REFUSED, excess, advice)
+
+    async def require_placement(self) -> list[str]:
+        """Look for the keys so far in the topic, and return the doubts about them.
+
+        Raises OperationError if the default partitioner misses their partitions.
+        """
+        if self._key_notes is not None:
+            return self._key_notes
+        notes = []
         if self._deleted or (self._updated and self._partitions > 1):
             try:
-                self.notes += self._of_keys(await self._search())
+                seen = await self._search()
             except FAILURES as failure:
                 if self._deleted:
                     reason = explain_failure(failure).reason
-                    self.notes.append(
+                    notes.append(
                         f"cannot check that the tombstones go to the partitions of their keys: {reason}"
                     )
-        return tuple(self.notes)
+            else:
+                notes += self._of_keys(seen)
+        self._key_notes = notes
+        return notes
+
+    async def finish(self) -> tuple[str, ...]:
+        """Return all notes; raises as `require_placement`."""
+        return (*self.notes, *self._of_all_records(), *await self.require_placement())
 
     def _of_time(self, timestamp: int) -> str | None:
         if self.configs.get(TIMESTAMP_TYPE) == "LogAppendTime":
@@ -139,20 +169,28 @@ class WriteCheck:
         subject = f"records of {format_time(timestamp)}"
         if not self.configs:
             return f"the configs of {self._topic} cannot be read; its retention may soon delete {subject}"
-        return (
+        if self._may_expire:
+            return None
+        raise OperationError(
+            FailureKind.REFUSED,
             f"{subject} are past the retention of {self._topic} "
-            f"({format_duration(int(self.configs['retention.ms']))}), and may be deleted within minutes. "
-            "Raise retention.ms first, or write new timestamps: `produce --timestamp now`, "
-            "or `replay` without --keep-timestamps."
+            f"({format_duration(int(self.configs['retention.ms']))}), and would be deleted within minutes",
+            "Raise retention.ms first, or write new timestamps: `produce --timestamp now`, or `replay` "
+            "without --keep-timestamps. `produce --allow-expired` writes them as they are.",
+        )
+
+    def _of_size(self) -> str | None:
+        room = retention_limit(self.configs, "retention.bytes") * self._partitions
+        if self._size <= room:
+            return None
+        return (
+            f"the records have {format_size(self._size)}, and retention.bytes of {self._topic} "
+            f"keeps {format_size(room)}: the first records may be deleted"
         )
 
     def _of_all_records(self) -> Iterator[str]:
-        room = retention_limit(self.configs, "retention.bytes") * self._partitions
-        if self._size > room:
-            yield (
-                f"the records have {format_size(self._size)}, and retention.bytes of {self._topic} "
-                f"keeps {format_size(room)}: the first records may be deleted"
-            )
+        if not self._may_expire and (excess := self._of_size()):
+            yield excess
         if self._deleted and not self._values and self.configs and not self.is_compacted:
             yield f"{self._topic} is not compacted, so a tombstone removes no record"
         is_spread = len(set(self._placed.values())) > 1 and len(self._placed) >= _TELLING_KEYS
@@ -196,14 +234,15 @@ class WriteCheck:
                 if partitioner in fitting or len(missed) >= _TELLING_KEYS
             ]
             flag = f"the producers' --partitioner, or use `produce --partition {partition}`"
-            yield (
+            yield self._misplaced(
                 f"key {_shown(key)} keeps its value in partition {partition}, because the {kind} goes to "
-                f"partition {written[key]}{more}. Pass {f'--partitioner {sure[0]}' if sure else flag}."
+                f"partition {written[key]}{more}",
+                f"Pass {f'--partitioner {sure[0]}' if sure else flag}.",
             )
         elif fitting and set(fitting).isdisjoint(self._fitting(written)):
-            yield (
-                f"the keys of {self._topic} are placed by {fitting[0]}, and the new records are not. "
-                f"Pass --partitioner {fitting[0]}."
+            yield self._misplaced(
+                f"the keys of {self._topic} are placed by {fitting[0]}, and the new records are not",
+                f"Pass --partitioner {fitting[0]}.",
             )
         elif self._deleted and not self._values and not seen.had_value:
             where = (
@@ -211,6 +250,12 @@ class WriteCheck:
             )
             first, *others = self._deleted
             yield f"no value for {'the keys' if others else 'key ' + _shown(first)} was found in {where}"
+
+    def _misplaced(self, reason: str, advice: str) -> str:
+        """The note for partitions that the user has chosen. Raises OperationError for any others."""
+        if self._uses_hash and not self._has_named_partitioner:
+            raise OperationError(FailureKind.REFUSED, reason, advice)
+        return f"{reason}. {advice}"
 
     def _fitting(self, places: Mapping[bytes, int]) -> list[Partitioner]:
         """The partitioners that put each key into its partition."""
@@ -229,8 +274,9 @@ def _shown(key: bytes) -> str:
 async def produce_checked(
     target: Target, topic: str, draft: RecordDraft, partitioner: Partitioner = Partitioner.MURMUR2
 ) -> ProduceReport:
-    """Write one record, and report the doubts; raises OperationError."""
-    check = await WriteCheck.prepare(target, topic, partitioner)
-    report = await produce_records(target, topic, [draft], partitioner)
+    """Check and write one record, and report the doubts; raises OperationError."""
+    named = None if partitioner is Partitioner.MURMUR2 else partitioner
+    check = await WriteCheck.prepare(target, topic, named)
     check.see(draft)
-    return replace(report, notes=await check.finish())
+    notes = await check.finish()
+    return replace(await produce_records(target, topic, [draft], partitioner), notes=notes)

@@ -6,22 +6,24 @@ from contextlib import suppress
 from typing import Final
 
 from kafkawire.access.acls import AclOperation
-from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
-from kafkawire.protocol.topics.describe_topic_partitions import DescribeTopicPartitionsRequest
-from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.sdk.config_requests import TOPIC, describe_configs
+from kraft.sdk.config_requests import TOPIC, describe_configs, lacks_permission
+from kraft.sdk.flows.replay.newer_records import RecordPlace, superseded_letters
+from kraft.sdk.runtime import ClientRuntime
 
-_EFFECT: Final = "each replayed record replaces the newest value of its key"
+REPLACES_VALUES: Final = "each replayed record replaces the newest value of its key"
 
 
 class ReplayDestinations:
-    """Looks up each topic once. `notes` has the doubts about the topics so far."""
+    """Looks up each topic once for the records of `source`. `notes` has the doubts so far."""
 
-    def __init__(self, cluster: ClusterClient, *, all_groups: bool) -> None:
+    def __init__(self, runtime: ClientRuntime, source: str, *, all_groups: bool) -> None:
         self.notes: list[str] = []
-        self._cluster = cluster
+        self._runtime = runtime
+        self._cluster = runtime.cluster
+        self._source = source
+        self._superseded: dict[str, set[RecordPlace]] = {}
         self._all_groups = all_groups
         self._is_compacted: dict[str, bool] = {}
 
@@ -32,9 +34,21 @@ class ReplayDestinations:
         policy = await self._cleanup_policy(topic)
         self._is_compacted[topic] = "compact" in (policy or "")
         if policy is None:
-            self.notes.append(f"the configs of {topic} cannot be read; in a compacted topic, {_EFFECT}")
-        elif self._is_compacted[topic]:
-            self.notes.append(f"{topic} is compacted: {_EFFECT}, for all groups")
+            self.notes.append(
+                f"the configs of {topic} cannot be read; in a compacted topic, {REPLACES_VALUES}"
+            )
+
+    async def is_superseded(self, partition: int, offset: int, topic: str) -> bool:
+        """Whether a dead letter's key had a newer record in the compacted `topic` at the first such question.
+
+        Raises KafkaError.
+        """
+        await self.check(topic)
+        if not self._is_compacted[topic]:
+            return False
+        if topic not in self._superseded:
+            self._superseded[topic] = await superseded_letters(self._runtime, self._source, topic)
+        return (partition, offset) in self._superseded[topic]
 
     def addressees(self, topic: str, groups: Collection[str | None]) -> set[str]:
         """The groups for a record that returns to a checked topic after failures in `groups`. Empty is all.
@@ -48,22 +62,16 @@ class ReplayDestinations:
     async def _cleanup_policy(self, topic: str) -> str | None:
         with suppress(KafkaError, *CONNECTION_FAILURES):
             async with asyncio.timeout(self._cluster.options.request_timeout):
-                if not await self._hides_configs(topic):
+                if not await lacks_permission(self._cluster, topic, AclOperation.DESCRIBE_CONFIGS):
                     for entry in await describe_configs(self._cluster, TOPIC, topic, ["cleanup.policy"]):
                         return str(entry.value)
         return None
 
-    async def _hides_configs(self, topic: str) -> bool:
-        """Whether the broker says that it would refuse, and then log a denial."""
-        request = DescribeTopicPartitionsRequest([DescribeTopicPartitionsRequest.TopicRequest(topic)], 1)
-        try:
-            response = await self._cluster.call_any(ApiKey.DESCRIBE_TOPIC_PARTITIONS, request)
-        except (KafkaError, *CONNECTION_FAILURES):
-            return False
-        granted = (described.topic_authorized_operations for described in response.topics)
-        return any(
-            operations > 0 and not operations & 1 << AclOperation.DESCRIBE_CONFIGS for operations in granted
-        )
+
+def superseded_text(count: int) -> str:
+    """Say that `count` dead letters are not sent."""
+    letters = "1 dead letter whose key has" if count == 1 else f"{count:,} dead letters whose keys have"
+    return f"Left out: {letters} a newer record in the compacted topic."
 
 
 def audience_text(addressees: Collection[set[str]]) -> str | None:

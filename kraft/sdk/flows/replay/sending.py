@@ -70,20 +70,22 @@ class DeadLetterReplay:
     """One replay of a dead letter topic. The methods raise KafkaError, after `patience` seconds of retries.
 
     Call `open`, and read the topic twice. Each time call `begin`, and pass each record of a partition to
-    `see` in order. Pass the chosen dead letters first to `choose`, and the second time to `send`. End with
-    `finish` and `close`.
+    `see` in order. Pass the chosen dead letters first to `choose`, and the second time to `passes_over`
+    and `send`. End with `finish` and `close`.
     """
 
     def __init__(
         self, runtime: ClientRuntime, topic: str, group: str, patience: float, *, all_groups: bool = False
     ) -> None:
         self.topic = topic
-        self.destinations = ReplayDestinations(runtime.cluster, all_groups=all_groups)
+        self.destinations = ReplayDestinations(runtime, topic, all_groups=all_groups)
         self.marks: dict[int, ReplayMarks] = {}
         self.sent = Counter[str]()
         """The number of committed records for each topic."""
         self.stored: list[Acknowledged] = []
         """The batches of those records."""
+        self.superseded = 0
+        """The number of dead letters that were left out for a newer record of their key."""
         self._runtime = runtime
         self._group = group
         self._patience = patience
@@ -153,8 +155,16 @@ class DeadLetterReplay:
 
     async def choose(self, letter: Letter, destination: str) -> None:
         """Announce a dead letter that `send` will get, and check its destination."""
-        self._failed.add(letter.partition, letter.record)
-        await self.destinations.check(destination)
+        if not await self.destinations.is_superseded(letter.partition, letter.record.offset, destination):
+            self._failed.add(letter.partition, letter.record)
+
+    async def passes_over(self, letter: Letter, destination: str) -> bool:
+        """Whether a chosen dead letter is superseded. It then gets a mark, and must not go to `send`."""
+        if not await self.destinations.is_superseded(letter.partition, letter.record.offset, destination):
+            return False
+        self.superseded += 1
+        self._empty_spans[letter.partition].append(letter.span)
+        return True
 
     async def send(self, letter: Letter, outgoing: EncodedRecord, *, again: bool = False) -> None:
         """Queue the record for a dead letter. Without `again`, a replayed dead letter is left out."""

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, aclosing
 from kafkawire.records import DecodedRecord
 from kraft.sdk.errors import UsageError
 from kraft.sdk.flows.dead_letters import Origin, origin_of, own_headers
+from kraft.sdk.flows.replay.destinations import superseded_text
 from kraft.sdk.flows.replay.origins import ReplayOrigins
 from kraft.sdk.flows.replay.sending import DeadLetterReplay, Letter
 from kraft.sdk.outgoing import EncodedRecord
@@ -80,7 +81,11 @@ async def replay_topic[K, V](
         for note in replay.destinations.notes:
             _log.warning("replay of %s: %s", topic.name, note)
         async for letter, place in await stack.enter_async_context(aclosing(chosen())):
+            if await replay.passes_over(letter, place if isinstance(place, str) else place.topic):
+                continue
             if sent := await outgoing(letter.record, place):
                 await replay.send(letter, sent, again=again)
         await replay.finish()
+    if replay.superseded:
+        _log.warning("replay of %s: %s", topic.name, superseded_text(replay.superseded))
     return replay.sent.total()

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.compression import Compression
+from kafkawire.priorities import DELAY_PREFIX, priority_topic, served_topic, side_topics_of, split_priority
 from kafkawire.private.copy_journal import JOURNAL_TOPIC
 from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.cluster.machines import most_replicas
@@ -24,11 +25,13 @@ from kraft.admin.operations.records.copying.journal import CopyJournal, copy_id
 from kraft.admin.operations.records.copying.time_ranges import resumed_query, trimmed_ranges
 from kraft.admin.operations.records.copying.topic_configs import (
     INHERITED_KEYS,
+    TIMESTAMP_TYPE,
     configs_of_copy,
     notes_on_existing,
+    retention_limit,
 )
 from kraft.admin.operations.records.copying.way_back import Promotions, WayBack, check_old_topic
-from kraft.admin.operations.records.query import BEGINNING, RecordQuery
+from kraft.admin.operations.records.query import BEGINNING, END, RecordFilter, RecordQuery
 from kraft.admin.operations.records.scanning.ranges import (
     TopicRanges,
     format_cursor,
@@ -41,6 +44,7 @@ from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import default_factor
 from kraft.admin.operations.topics.lookup import STATE_TOPICS, fetch_topics, topic_id_of
 from kraft.admin.operations.topics.offsets import EARLIEST
+from kraft.admin.operations.units import format_duration
 from kraft.client.admin import Admin
 from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import NO_EPOCH, OffsetLookup, TopicPartition
@@ -124,8 +128,40 @@ class CopyPlan(msgspec.Struct, frozen=True):
 
 
 def destination_name(pattern: str, topic: str) -> str:
-    """The name of a topic's copy. In the pattern, `{topic}` is the source's name."""
-    return pattern.replace("{topic}", topic)
+    """The name of a topic's copy. In the pattern, `{topic}` is the source's name.
+
+    The copy of a priority or delay topic gets the name under which it serves the copy of its topic.
+    """
+    if "{topic}" not in pattern:
+        return pattern
+    return _side_name(topic, pattern.replace("{topic}", served_topic(topic)))
+
+
+def _side_name(topic: str, new_served: str) -> str:
+    prefix = DELAY_PREFIX if topic.startswith(DELAY_PREFIX) else ""
+    return prefix + priority_topic(new_served, split_priority(topic)[1])
+
+
+async def with_side_topics(source: Target, queries: Mapping[str, RecordQuery]) -> dict[str, RecordQuery]:
+    """Add the priority and delay topics of each topic that is copied whole. `queries` are by destination.
+
+    A selection of records gets none: in a delay topic, it would miss the marks of the delivered records.
+    """
+    copied = {query.topic for query in queries.values()}
+    wanted = {
+        side: (_side_name(side, name), query)
+        for name, query in queries.items()
+        if (query.start, query.until, query.filter) == (BEGINNING, END, RecordFilter())
+        and served_topic(query.topic) == query.topic
+        for side in side_topics_of(query.topic)
+        if side not in copied
+    }
+    added = {}
+    for topic in await fetch_topics(source):
+        if topic.name in wanted:
+            name, query = wanted[topic.name]
+            added[name] = replace(query, topic=topic.name)
+    return {**queries, **added}
 
 
 async def copyable_topics(source: Target, receiver: Target, pattern: str) -> list[str]:
@@ -300,7 +336,28 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             gap_notes = await notes_on_deleted(self.source, topic.name)
         notes += gap_notes
         await self._require_untruncated(key, topic.name, existing.name)
+        await self._require_unexpired(topic, existing.name, ranges_after(ranges, positions or {}))
         return _Continuation(ranges, notes, positions, written_at_ms)
+
+    async def _require_unexpired(self, topic: CachedTopic, name: str, left: Mapping[int, range]) -> None:
+        """Raise OperationError if the destination would at once delete records that the source keeps."""
+        theirs = await Admin(self.receiver.cluster).effective_configs(name, INHERITED_KEYS)
+        kept_ms = retention_limit(theirs, "retention.ms")
+        if (
+            not any(left.values())
+            or kept_ms > wall_clock_ms()
+            or theirs.get(TIMESTAMP_TYPE) == "LogAppendTime"
+        ):
+            return
+        own = await Admin(self.source.cluster).effective_configs(topic.name, INHERITED_KEYS)
+        if retention_limit(own, "retention.ms") <= kept_ms:
+            return
+        first_kept = await offsets_at(self.source, topic, left, wall_clock_ms() - int(kept_ms))
+        if any(span and not 0 <= first_kept[partition] <= span.start for partition, span in left.items()):
+            retention = format_duration(int(kept_ms))
+            reason = f"{topic.name} has records that are past the retention of {name} ({retention})"
+            advice = "Raise retention.ms of the destination first, or leave out the old records with --from."
+            raise OperationError(FailureKind.CONFLICT, reason, advice)
 
     async def _widened(
         self, topic: CachedTopic, ranges: Mapping[int, range], positions: Mapping[int, int]

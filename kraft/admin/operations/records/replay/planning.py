@@ -28,7 +28,7 @@ from kraft.admin.operations.topics.lookup import refuse_internal, select_partiti
 from kraft.client.producing.outbox import ignore
 from kraft.client.producing.partitioners import Partitioner
 from kraft.sdk.flows.dead_letters import is_bare
-from kraft.sdk.flows.replay.destinations import ReplayDestinations, audience_text
+from kraft.sdk.flows.replay.destinations import REPLACES_VALUES, ReplayDestinations, audience_text
 from kraft.sdk.flows.replay.failed_records import FailedRecords
 from kraft.sdk.flows.replay.marks import ReplayMarks
 from kraft.sdk.flows.replay.origins import ReplayOrigins
@@ -79,7 +79,10 @@ class _Destinations:
 
     def __init__(self, target: Target, route: ReplayRoute) -> None:
         self.counts = Counter[str]()
-        self.shared = ReplayDestinations(target.cluster, all_groups=route.all_groups)
+        self.superseded = 0
+        self._copied_to: set[str] = set()
+        """The topics that get other records than dead letters."""
+        self.shared = ReplayDestinations(target.client.runtime, route.topic, all_groups=route.all_groups)
         self._target = target
         self._route = route
         self._checks: dict[str, WriteCheck] = {}
@@ -88,9 +91,24 @@ class _Destinations:
     async def check_for(self, topic: str) -> WriteCheck:
         if topic not in self._checks:
             refuse_internal(await known_topic(self._target, topic))
-            self._checks[topic] = await WriteCheck.prepare(self._target, topic, self._route.hashing)
+            self._checks[topic] = await WriteCheck.prepare(self._target, topic, self._route.partitioner)
             await self.shared.check(topic)
         return self._checks[topic]
+
+    async def passes_over(self, match: Match) -> bool:
+        """Whether a match is a superseded dead letter, which is then counted."""
+        partition, record = match
+        route = self._route
+        if not route.is_letter(record) or (route.to is None and route.return_of(record) is None):
+            return False
+        topic, _ = route.draft(match)
+        await self.check_for(topic)
+        with translated():
+            is_superseded = await self.shared.is_superseded(partition, record.offset, topic)
+        if is_superseded:
+            self.superseded += 1
+            self.counts.setdefault(topic, 0)
+        return is_superseded
 
     async def add(self, match: Match) -> None:
         route = self._route
@@ -101,6 +119,8 @@ class _Destinations:
         topic, draft = route.draft(match)
         check = await self.check_for(topic)
         self.counts[topic] += 1
+        if not route.is_letter(match[1]):
+            self._copied_to.add(topic)
         if draft.partition is not None:
             self._partitions[topic].add(draft.partition)
         was_there = topic == route.topic or route.return_of(match[1]) is not None
@@ -108,11 +128,14 @@ class _Destinations:
             check.see(draft)
 
     async def notes(self) -> tuple[str, ...]:
-        """Raises OperationError for a partition that a topic lacks."""
+        """Raises OperationError for a partition that a topic lacks, and for a harmful write."""
         notes = tuple(self.shared.notes)
         for topic, check in self._checks.items():
             select_partitions(await known_topic(self._target, topic), self._partitions[topic])
+            check.require_room()
             notes += await check.finish()
+            if check.is_compacted and topic in self._copied_to:
+                notes += (f"{topic} is compacted: {REPLACES_VALUES}, for all groups",)
         return notes
 
 
@@ -169,6 +192,7 @@ class _Letters:
             reads_tasks=self._reads_tasks,
             merged=self._merged,
             audience=audience_text(addressees),
+            superseded=destinations.superseded,
         )
 
 
@@ -207,7 +231,7 @@ async def plan_replay(
                     break
                 if is_admitted := await letters.admit(match):
                     found.include(match)
-                if is_admitted and letters.is_first(match):
+                if is_admitted and not await destinations.passes_over(match) and letters.is_first(match):
                     chosen.append(match)
                     await destinations.add(match)
                 else:

@@ -93,7 +93,8 @@ class LetterChoice(msgspec.Struct, frozen=True):
     `reads_tasks`, some dead letters lack their task, which is then read from its topic.
 
     `merged` counts the dead letters whose record another dead letter returns. `audience` says who reads
-    the records that return to their origin.
+    the records that return to their origin. `superseded` counts the dead letters that are left out, because
+    their keys have newer records in a compacted topic.
     """
 
     destinations: dict[str, int]
@@ -103,6 +104,7 @@ class LetterChoice(msgspec.Struct, frozen=True):
     reads_tasks: bool
     merged: int
     audience: str | None
+    superseded: int = 0
 
 
 class ReplayPlan(msgspec.Struct, frozen=True):

@@ -91,6 +91,8 @@ async def _send_letters(
     async with aclosing(_chosen_letters(target, plan, sender)) as letters:
         async for letter, again in letters:
             topic, draft = route.draft((letter.partition, letter.record))
+            if route.is_letter(letter.record) and await sender.passes_over(letter, topic):
+                continue
             outgoing = EncodedRecord(topic, draft.value, draft.key, list(draft.headers))
             if origin := route.return_of(letter.record):
                 if (restored := await sender.restored(letter.record, origin)) is None:

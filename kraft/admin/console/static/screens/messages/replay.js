@@ -113,6 +113,7 @@ function planView(plan) {
   const destinations = Object.entries(plan.letters?.destinations ?? {});
   /** @type {[string, string][]} */
   const replayed = plan.letters ? [["Replayed before", count(plan.letters.replayed)]] : [];
+  if (plan.letters?.superseded) replayed.push(["Superseded", count(plan.letters.superseded)]);
   return [
     figures(["Records", count(plan.count)], ["Size", size(plan.size)], ...replayed),
     destinations.length > 0 && facts(destinations.map(([topic, n]) => [`To ${topic}`, plural(n, "record")])),

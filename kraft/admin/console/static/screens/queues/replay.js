@@ -39,6 +39,8 @@ export function openDeadLetterReplay(queue) {
           ["Replayed before", count(plan.replayed)],
           ["Dead letters to remove", count(plan.removed)],
         ),
+        plan.superseded > 0 &&
+          h("p", {}, `Left out, because their keys have newer records: ${count(plan.superseded)}.`),
         plan.audience && h("p", {}, plan.audience),
         plan.notes.map((note) => notice("warn", prose(sentence(note)))),
       ];
