@@ -164,7 +164,7 @@ If you use such settings, add this line to MirrorMaker's properties. It includes
 config.properties.exclude={}
 ```
 
-Celery and Django set `retention.keep.unfinished.tasks` by themselves. Brokers describe that setting as
+The project's queues set `retention.keep.unfinished.tasks` by themselves. Brokers describe that setting as
 read-only, so MirrorMaker never copies it. You can still change it."""
 
 _EXCLUDED_BY_DEFAULT: Final = (

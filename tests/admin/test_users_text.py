@@ -75,7 +75,7 @@ async def test_in_commands_screens_and_metrics(cli, kraft_plan, bootstrap, name)
             await client.topic(name).send(odd.encode(), key=odd, headers={odd: odd})
         producer = await open_transaction(target, odd, name)
         await cli.run("quotas set producer_byte_rate=1MiB --client-id", odd)
-        await cli.run(f"queues create --topic {name}", f"q{odd}")
+        await cli.run(f"queues create --no-dead-letters --topic {name}", f"q{odd}")
         await cli.run("users set", odd, input="password\n")
         try:
             await check_commands(cli, name, odd)

@@ -151,3 +151,11 @@ async def test_only_few_plain_bytes_are_decoded_on_the_event_loop(
             await (await producer.send("q", b"x" * size, compression=codec))
             assert [len(each["value"]) for each in await api.take("q")] == [size]
     assert on_loop == [True, False, False]
+
+
+async def test_the_first_worker_sets_up_a_safe_queue(start: Start) -> None:
+    _, api = await start(OPEN)
+    await api.produce("q", "sent before")
+    assert await api.finish("reject", *await api.take("q")) == [None]
+    page = await api.ask("/topics/dlq.q/partitions/0/records?offset=0&timeout_ms=30000")
+    assert [record["value"] for record in page["records"]] == ["sent before"]

@@ -59,7 +59,7 @@ async def test_finished_tasks_stay_finished_and_follow_the_active_site(tmp_path)
         # Site a works on alone. Other records take the offsets that it finishes.
         await a.append("jobs", *[b"alone"] * 5)
         assert await drain(a) == ["alone"] * 5
-        await a.kraft("queues create gone --topic jobs")
+        await a.kraft("queues create gone --topic jobs --no-dead-letters")
         for group in ("gone", "reader"):
             await a.kraft(f"groups reset {group} --topic jobs --to end --execute")
         await b.append("jobs", b"new")

@@ -131,7 +131,7 @@ async def test_groups_follow_until_they_move_and_queues_follow(source, copy):
     assert await committed(billing="synced") == (1, -1)
     await reset(copy, "billing", 2)
     await reset(source, "billing", 3)
-    await source.kraft("queues create mail --topic orders")
+    await source.kraft("queues create mail --topic orders --no-dead-letters")
     await reset(source, "mail", 2)
     assert await committed(billing="behind", mail="synced") == (2, -1)
     assert [

@@ -16,6 +16,7 @@ from kraft.admin.operations.queues.scheduled import ScheduledTask, TaskCancellat
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_config_value, format_time
 from kraft.process.clock import SystemClock
+from kraft.sdk.flows.replay.destinations import superseded_text
 
 _PREVIEWED_TASKS = 20
 
@@ -200,6 +201,8 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
         yield f"{create} topic {plan.new_topic} for dead letters"
     if plan.opened_topic:
         yield f"{make} topic {plan.opened_topic} accept dead letters"
+    for topic in plan.keeping_topics:
+        yield f"{make} topic {topic} keep its unfinished tasks"
     if plan.starts:
         tasks = counted(sum(start.lag for start in plan.starts), "task")
         yield f"{create} queue {plan.name}, with {tasks} in {counted(len(plan.starts), 'partition')}"
@@ -239,5 +242,7 @@ def replay_view(plan: LetterReplay, *, executed: bool) -> Iterator[Block]:
         yield plan.audience
     if plan.replayed and not plan.again:
         yield f"{counted(plan.replayed, 'dead letter')} replayed before; --again repeats a replay"
+    if plan.superseded:
+        yield superseded_text(plan.superseded)
     if plan.removed:
         yield f"{remove} {counted(plan.removed, 'dead letter')} from {plan.topic}"

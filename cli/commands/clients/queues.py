@@ -300,10 +300,18 @@ async def create(
     backoff: _Backoff = None,
     max_backoff: _MaxBackoff = None,
     dead_letter_topic: _DeadLetterTopic = None,
+    no_dead_letters: Annotated[bool, typer.Option("--no-dead-letters", help="Drop failed tasks")] = False,
 ) -> None:
-    """Create a queue, so that its tasks are counted even before a worker starts."""
+    """Create a queue, so that its tasks are counted even before a worker starts.
+
+    The queue gets the settings of the SDK's queues: it skips aborted tasks, and writes failed tasks to
+    dlq.QUEUE. Its topics keep their unfinished tasks.
+    """
     goal = parse_goal(start, SystemClock().wall_ms())
     values = _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic)
+    if no_dead_letters:
+        _refuse_dead_letter_topic(dead_letter_topic)
+        values[settings.DEAD_LETTER_TOPIC] = ""
     plan = await changes.plan_queue(session.target, queue, topics, goal, values)
     await _apply(
         session, session.previewed(plan), "create", Impact.ADDS if not plan.opened_topic else Impact.ALTERS
@@ -335,8 +343,7 @@ async def alter(
     """
     values = _settings(lock, deliveries, backoff, max_backoff, dead_letter_topic)
     if no_dead_letters:
-        if dead_letter_topic is not None:
-            raise invalid("--dead-letters and --no-dead-letters cannot be used together", "Pass one of them.")
+        _refuse_dead_letter_topic(dead_letter_topic)
         values[settings.DEAD_LETTER_TOPIC] = None
     plan = await changes.plan_queue_change(session.target, queue, values)
     await _apply(session, session.previewed(plan), "alter", Impact.ALTERS)
@@ -464,6 +471,11 @@ async def _delay_topics(
     return await scheduled.find_delay_topics(session.target, group, topics or ())
 
 
+def _refuse_dead_letter_topic(name: str | None) -> None:
+    if name is not None:
+        raise invalid("--dead-letters and --no-dead-letters cannot be used together", "Pass one of them.")
+
+
 def _settings(
     lock: str | None,
     deliveries: int | None,
@@ -472,6 +484,8 @@ def _settings(
     dead_letter_topic: str | None,
 ) -> dict[str, str | None]:
     """The given flags by Kafka's keys."""
+    if dead_letter_topic == "":
+        raise invalid("the topic's name is empty", "Name it like dlq.QUEUE.")
     durations = {settings.LOCK_DURATION: lock, settings.BACKOFF: backoff, settings.MAX_BACKOFF: max_backoff}
     given = {
         **{key: None if text is None else parse_duration_ms(text) for key, text in durations.items()},

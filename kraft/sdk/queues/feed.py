@@ -36,7 +36,7 @@ from kraft.sdk.outages import OutageLog
 from kraft.sdk.outputs import Outputs
 from kraft.sdk.queues.dead_letter_room import make_room
 from kraft.sdk.queues.ends import await_ends, find_ends
-from kraft.sdk.queues.group_settings import GroupSettings, configure_group
+from kraft.sdk.queues.group_settings import GroupSettings, configure_group, keep_unfinished_tasks
 from kraft.sdk.queues.options import QueueOptions, queue_settings
 from kraft.sdk.queues.prepared_topics import PreparedTopics
 from kraft.sdk.queues.priority_topics import PriorityWatch, ensure_priority_topic
@@ -192,6 +192,8 @@ class TaskFeed[K, V]:
         if topic in self.topic_names or not prepared.is_prepared(split_priority(topic)[0]):
             level = await member.share_version()
             self.group = await configure_group(runtime, topic, self.name, self._options, level)
+        elif self._options.get("configure", True):
+            await keep_unfinished_tasks(runtime.cluster, topic)
         known = runtime.cluster.topics
         partitions = sum(
             len(known[topic_name].partitions) for topic_name in self.topic_names if topic_name in known

@@ -1,11 +1,13 @@
 """Stores the options of a queue as the settings of its share group, before the first worker joins."""
 
+import asyncio
 import logging
 import re
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from kafkawire.access.acls import AclOperation
 from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient
@@ -20,6 +22,7 @@ from kraft.sdk.config_requests import (
     await_configs,
     describe_configs,
     describing,
+    lacks_permission,
     leaders_of,
 )
 from kraft.sdk.errors import DENIED
@@ -33,6 +36,9 @@ _log = logging.getLogger(__name__)
 
 _OWN_VALUE = 8
 """The config source of a value that was set for the group."""
+_OWN_TOPIC_VALUE = 1
+"""The config source of a value that was set for the topic."""
+KEEPS_TASKS = "retention.keep.unfinished.tasks"
 
 _START = "share.auto.offset.reset"
 _ISOLATION = "share.isolation.level"
@@ -81,7 +87,8 @@ async def configure_group(
         else:
             if _BACKOFF not in values:
                 given.pop(_BACKOFF, None)
-            wanted = {key: value for key, value in _defaults(runtime).items() if key in values.keys() - own}
+            defaults = safe_defaults(runtime.settings.get("isolation_level", "read_committed"))
+            wanted = {key: value for key, value in defaults.items() if key in values.keys() - own}
             wanted |= given
             if share_version < 2 and not given.get(_DEAD_LETTER):
                 wanted = {key: value for key, value in wanted.items() if key not in (_DEAD_LETTER, _COPIES)}
@@ -104,6 +111,8 @@ async def configure_group(
             _report_denied_change(error, group, given, values)
         else:
             _log.info("queue %s has configure=False, and may not read the group's settings", group)
+    if options.get("configure", True):
+        await keep_unfinished_tasks(cluster, topic)
     if share_version < 2 and "dead_letter" not in options:
         _log.warning(_NO_DEAD_LETTERS, group)
     backoff = seconds("backoff", options.get("backoff", _USUAL_BACKOFF))
@@ -126,9 +135,37 @@ async def _alter_group(cluster: ClusterClient, group: str, changes: Mapping[str,
         raise SettingsError(f"{error.message.rstrip('.')}. {advice}") from None
 
 
-def _defaults(runtime: ClientRuntime) -> dict[str, str]:
-    isolation = runtime.settings.get("isolation_level", "read_committed")
+def safe_defaults(isolation: str = "read_committed") -> dict[str, str]:
+    """The settings that each of the project's ways to a queue gives its group, apart from dead letters."""
     return {_START: "earliest", _ISOLATION: isolation, _BACKOFF: f"{_USUAL_BACKOFF * 1000:.0f}"}
+
+
+def usual_dead_letter_topic(group: str, prefix: str | None) -> str:
+    """The name of a queue's dead letter topic by default, with the `prefix` that the cluster demands."""
+    return f"{prefix or 'dlq.'}{re.sub('[^A-Za-z0-9._-]', '-', group)}"[:249]
+
+
+async def may_start_keeping_tasks(cluster: ClusterClient, topic: str) -> bool:
+    """Whether the topic lets unfinished tasks expire only by default, and the client may change that."""
+    if await lacks_permission(cluster, topic, AclOperation.ALTER_CONFIGS):
+        return False
+    async with asyncio.timeout(cluster.options.request_timeout):  # the topic may have been deleted
+        described = await describe_configs(cluster, TOPIC, topic, [KEEPS_TASKS])
+    return any(
+        entry.name == KEEPS_TASKS and entry.value == "false" and entry.config_source != _OWN_TOPIC_VALUE
+        for entry in described
+    )
+
+
+async def keep_unfinished_tasks(cluster: ClusterClient, topic: str) -> None:
+    """Let the topic keep its unfinished tasks, if the cluster has that setting and allows the change."""
+    try:
+        if await may_start_keeping_tasks(cluster, topic):
+            await alter_configs(cluster, TOPIC, topic, {KEEPS_TASKS: "true"})
+    except KafkaError as error:
+        if error.code not in DENIED and not isinstance(error, SettingsError):
+            raise
+        _log.info("topic %s does not get %s: %s", topic, KEEPS_TASKS, error)
 
 
 def _given(options: QueueOptions) -> dict[str, str]:
@@ -217,7 +254,7 @@ async def _dead_letter_setting(
     if name != values[_DEAD_LETTER]:
         prefix = await _dead_letter_prefix(runtime.cluster)
         if name is None:
-            name = f"{prefix or 'dlq.'}{re.sub('[^A-Za-z0-9._-]', '-', group)}"
+            name = usual_dead_letter_topic(group, prefix)
         elif prefix and not name.startswith(prefix):
             raise SettingsError(
                 f"The cluster writes dead letters only to topics whose names begin with {prefix!r}. "

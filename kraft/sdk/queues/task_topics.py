@@ -6,11 +6,10 @@ from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.sdk.client import Client
+from kraft.sdk.queues.group_settings import KEEPS_TASKS
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
-
-_KEEPS_UNFINISHED = "retention.keep.unfinished.tasks"
 
 
 async def create_task_topic(
@@ -24,7 +23,7 @@ async def create_task_topic(
     """Create a missing topic. The topic keeps its unfinished tasks if the cluster has that setting."""
     create = partial(Client(runtime).topic(name).create, partitions=partitions, replicas=replicas)
     try:
-        await create(config={_KEEPS_UNFINISHED: True, **(config or {})}, exist_ok=True)
+        await create(config={KEEPS_TASKS: True, **(config or {})}, exist_ok=True)
     except KafkaError as error:
         if error.code not in (ErrorCode.INVALID_CONFIG, ErrorCode.POLICY_VIOLATION):
             raise

@@ -192,7 +192,7 @@ class RecordFeed[K, V]:
             self.member.measured_commit = self.observer.committing
 
     def adopt_outputs(self) -> None:
-        """Let the group's commits wait for the caller's `send_soon`. Call this in the application's context."""
+        """Let the group's commits wait for the caller's `send_soon`. The caller is the application."""
         if self.member is not None:
             self.member.outputs.adopt()
 

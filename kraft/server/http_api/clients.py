@@ -1,10 +1,10 @@
 """The Kafka clients that a broker runs for its HTTP callers: one for each principal and address."""
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -18,6 +18,9 @@ from kraft.server.http_api.errors import RestCode, RestError, busy
 from kraft.server.http_api.relay.dialing import Relay
 from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.stepping.owned_tasks import OwnedTasks
+
+if TYPE_CHECKING:
+    from kraft.sdk.runtime import ClientRuntime
 
 CLIENT_ID: Final = "kraft-http"
 PATIENCE: Final = 30.0
@@ -38,7 +41,9 @@ class CallerClient:
     def __init__(self, context: BrokerContext, relay: Relay, caller: RelayedCaller) -> None:
         self.caller = caller
         options = ClusterOptions(CLIENT_ID, connect_timeout=PATIENCE, slow_metadata_timeout=PATIENCE)
-        self.cluster = ClusterClient(f"{context.node_id}:1", options, partial(relay.dial, caller))
+        self._address = f"{context.node_id}:1"
+        self._dial = partial(relay.dial, caller)
+        self.cluster = ClusterClient(self._address, options, self._dial)
         self.producer = IdempotentProducer(self.cluster, _PRODUCING)
         self.producer.outbox.isolate_failures(lambda *_: None)
         self.users = 0
@@ -73,6 +78,19 @@ class CallerClient:
                 if not code.retriable:
                     raise KafkaError(code, f"{self.caller.principal} cannot use the topic {name}")
                 await backoff.pause()
+
+    @asynccontextmanager
+    async def runtime(self) -> AsyncIterator[ClientRuntime]:
+        """A client of the SDK with the caller's permissions, for a block of at most PATIENCE seconds."""
+        from kraft.sdk.runtime import ClientRuntime
+
+        runtime = ClientRuntime({"bootstrap_servers": self._address, "client_id": CLIENT_ID}, dial=self._dial)
+        try:
+            async with asyncio.timeout(PATIENCE):
+                await runtime.open()
+                yield runtime
+        finally:
+            await runtime.close(failing=True)
 
     @contextmanager
     def own_connections(self) -> Iterator[str]:

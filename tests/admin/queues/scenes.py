@@ -9,7 +9,7 @@ from kraft.admin.operations.groups.reset_goals import ToTime
 from kraft.admin.operations.queues.changes import apply_queue_plan, plan_queue
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.queues.listing import QueueReader, share_group
-from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC, LOCK_DURATION
+from kraft.admin.operations.queues.settings import BACKOFF, DEAD_LETTER_TOPIC, LOCK_DURATION
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
@@ -38,11 +38,13 @@ async def fill_tasks(target: Target, topic: str, count: int = 6, replicas: int =
         await produce_records(target, topic, [each])
 
 
-async def create_queue(target: Target, name: str, topic: str, dead_letter_topic: str | None = None) -> None:
+async def create_queue(
+    target: Target, name: str, topic: str, dead_letter_topic: str | None = None, *, has_backoff: bool = True
+) -> None:
     """Create a queue that starts at the topic's beginning."""
-    settings = {LOCK_DURATION: "60000"} | (
-        {DEAD_LETTER_TOPIC: dead_letter_topic} if dead_letter_topic else {}
-    )
+    settings = {LOCK_DURATION: "60000", DEAD_LETTER_TOPIC: dead_letter_topic or ""}
+    if not has_backoff:
+        settings[BACKOFF] = "0"
     await apply_queue_plan(target, await plan_queue(target, name, [topic], ToTime(EARLIEST), settings))
 
 
@@ -138,7 +140,7 @@ async def busy_queue(target: Target, name: str) -> AsyncIterator[Worker]:
     So the depth is 4, and the oldest task is 4 hours old.
     """
     await fill_tasks(target, name)
-    await create_queue(target, name, name, f"dlq.{name}")
+    await create_queue(target, name, name, f"dlq.{name}", has_backoff=False)
     async with worker(target, name, name) as working:
         done, failed, retried, _ = await working.take(4)
         await working.settle(Outcome.ACCEPT, done)

@@ -1,5 +1,6 @@
 """`kraft queues`, and the other commands on queues."""
 
+import asyncio
 import re
 from contextlib import suppress
 from functools import partial
@@ -12,13 +13,14 @@ from kafkawire.apis import ApiKey
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.configs.changes import alter_configs
-from kraft.admin.operations.configs.reading import KEEPS_TASKS, ConfigScope
+from kraft.admin.operations.configs.reading import KEEPS_TASKS, ConfigScope, describe_configs
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.offsets import alter_share_offsets, commit_offsets, fetch_offsets
 from kraft.admin.operations.groups.removal import apply_group_deletion, plan_group_deletion
 from kraft.admin.operations.groups.reset_goals import ToTime
 from kraft.admin.operations.queues.changes import plan_queue
+from kraft.admin.operations.queues.dead_letters import apply_dead_letter_replay, plan_dead_letter_replay
 from kraft.admin.operations.queues.settings import DEAD_LETTER_TOPIC
 from kraft.admin.operations.reassignment.moving import start_moves
 from kraft.admin.operations.reassignment.status import PartitionMove
@@ -103,7 +105,7 @@ async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, 
     await cli.run("queues alter --lock 45s", f"{queue[:-1]}?")
     assert "share.record.lock.duration.ms 45s" in (await cli.run("queues describe", queue)).rows
     exported = yaml.safe_load((await cli.run("export --only configs", queue)).stdout)
-    assert exported["configs"]["groups"][queue] == {"share.record.lock.duration.ms": "45s"}
+    assert exported["configs"]["groups"][queue]["share.record.lock.duration.ms"] == "45s"
 
     assert (await cli.run("queues purge", queue)).rows == [f"would discard 5 tasks of queue {queue}"]
     await cli.run("queues purge --execute", queue)
@@ -414,3 +416,59 @@ async def test_a_topic_that_follows_a_moving_topic_gets_the_factor_after_the_mov
             dead_letters = {DEAD_LETTER_TOPIC: "dlq.resize"}
             planned = await plan_queue(target, "resize", ["images"], ToTime(EARLIEST), dead_letters)
             assert (planned.new_topic_replicas, await admin.factor_to_follow("images")) == (2, 2)
+
+
+@only_kraft
+async def test_each_way_to_a_queue_gives_the_same_settings(cli, target, name):
+    async def settings_of(way: str) -> dict[str, str]:
+        (group,) = (await describe_configs(target, ConfigScope.GROUP, [f"{name}-{way}"])).resources
+        for topic in (f"{name}-{way}", priority_topic(f"{name}-{way}", 1)):
+            assert (await Admin(target.cluster).topic_configs(topic))[KEEPS_TASKS] == "true"
+        return {key: value.removesuffix(way) for key, value in group.values("group").items()}
+
+    for way in ("command", "worker"):
+        await target.client.topic(f"{name}-{way}").create(partitions=1, replicas=1)
+        await target.client.topic(f"{name}-{way}").send(b"urgent", priority=1)
+    await cli.run(f"queues create {name}-command --topic {name}-command")
+    async with target.client.topic(f"{name}-worker").queue(f"{name}-worker"):
+        pass
+    settings = await settings_of("command")
+    assert settings == await settings_of("worker")
+    assert (settings["share.isolation.level"], settings[DEAD_LETTER_TOPIC]) == (
+        "read_committed",
+        f"dlq.{name}-",
+    )
+    for way in ("command", "worker"):
+        await cli.run(f"queues delete {name}-{way} --yes")
+
+
+@only_kraft
+async def test_a_new_queue_keeps_what_somebody_has_chosen(cli, target, queue):
+    await cli.run(f"topics create {queue} --config {KEEPS_TASKS}=false")
+    await cli.run(f"configs set --group {queue} share.isolation.level=read_uncommitted")
+    await cli.run(f"queues create {queue} --topic {queue} --no-dead-letters")
+    async with target.client.topic(queue).queue(queue) as opened:
+        assert opened.dead_letter is None
+    (group,) = (await describe_configs(target, ConfigScope.GROUP, [queue])).resources
+    assert group.values()["share.isolation.level"] == "read_uncommitted"
+    assert (await Admin(target.cluster).topic_configs(queue))[KEEPS_TASKS] == "false"
+
+
+@only_kraft
+async def test_two_replays_at_once_run_each_task_once(cli, target, queue):
+    count = 300
+    await cli.run(f"topics create {queue} --partitions 1")
+    await cli.run(f"queues create {queue} --topic {queue}")
+    letters = [dead_letter(queue, queue, offset, b"%d" % offset) for offset in range(count)]
+    await produce_records(target, f"dlq.{queue}", letters)
+    plan = await plan_dead_letter_replay(target, queue, keeps_letters=True)
+    replays = await asyncio.gather(*(apply_dead_letter_replay(target, plan) for _ in range(2)))
+    assert sum(replay.count for replay in replays) == count
+    tasks = []
+
+    async def run(task) -> None:
+        tasks.append(int(task.value))
+
+    async with target.client.topic(queue).queue(queue, configure=False) as opened:
+        await opened.handle(run, concurrency=100, until_end=True)
+    assert sorted(tasks) == list(range(count))

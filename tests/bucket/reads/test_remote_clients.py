@@ -108,9 +108,6 @@ async def test_a_consumer_beside_a_stalled_client_a_queue_and_http(tmp_path: Pat
             await consume(login)
             assert len(unread.read(size)) == size
         await CommandRunner().run("queues create tasks --topic old --from beginning -b", bootstrap)
-        await CommandRunner().run(
-            "configs set --group tasks share.isolation.level=read_committed -b", bootstrap
-        )
         queue = await until(
             lambda: CommandRunner().run_json("queues describe tasks -b", bootstrap),
             lambda found: all(partition["oldest_ms"] for partition in found["partitions"]),

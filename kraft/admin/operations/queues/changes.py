@@ -1,12 +1,15 @@
 """Creates queues, changes their settings, and discards their tasks."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from kafkawire.apis import ApiKey
+from kafkawire.priorities import priority_topics_of
 from kraft.admin.operations.configs.changes import (
     ConfigChange,
     ConfigPlan,
@@ -14,7 +17,7 @@ from kraft.admin.operations.configs.changes import (
     apply_config_change,
     plan_config_change,
 )
-from kraft.admin.operations.configs.reading import ConfigScope, resource_values
+from kraft.admin.operations.configs.reading import ConfigScope, describe_configs, resource_values
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.groups.listing import GroupDetails, find_group
 from kraft.admin.operations.groups.offsets import alter_share_offsets
@@ -34,6 +37,13 @@ from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.admin.operations.topics.offsets import LATEST
 from kraft.client.admin import Admin
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.sdk.queues.group_settings import (
+    keep_unfinished_tasks,
+    may_start_keeping_tasks,
+    safe_defaults,
+    usual_dead_letter_topic,
+)
 
 _OPEN: Final = {TAKES_DEAD_LETTERS: "true"}
 _LASTING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
@@ -46,7 +56,8 @@ class QueuePlan(msgspec.Struct, frozen=True):
     """A validated change of a queue. Only a new queue has `starts`.
 
     The dead letter topic `new_topic` is created. `opened_topic` exists, and begins to take dead letters.
-    `new_topic_replicas` is set if a topic of the queue has more replicas than the cluster's default.
+    `new_topic_replicas` is set if a topic of the queue has more replicas than the cluster's default. The
+    `keeping_topics` begin to keep their unfinished tasks.
     """
 
     name: str
@@ -56,6 +67,7 @@ class QueuePlan(msgspec.Struct, frozen=True):
     opened_topic: str | None = None
     starts: tuple[OffsetChange, ...] = ()
     new_topic_replicas: int | None = None
+    keeping_topics: tuple[str, ...] = ()
 
 
 class PurgePlan(msgspec.Struct, frozen=True):
@@ -69,7 +81,11 @@ class PurgePlan(msgspec.Struct, frozen=True):
 async def plan_queue(
     target: Target, name: str, topics: Sequence[str], start: ResetGoal, settings: Mapping[str, str | None]
 ) -> QueuePlan:
-    """Preview a new queue, whose tasks are the records of `topics` from `start` on."""
+    """Preview a new queue, whose tasks are the records of `topics` from `start` on.
+
+    A setting that neither the caller nor the group has gets the value of the SDK's workers. An empty name
+    of the dead letter topic drops the failed tasks.
+    """
     if not name:
         raise invalid("the queue's name is empty", "Name the queue.")
     if await api_version(target, ApiKey.ALTER_SHARE_GROUP_OFFSETS) < 0:
@@ -77,7 +93,30 @@ async def plan_queue(
         raise OperationError(FailureKind.UNSUPPORTED, "the cluster has no share groups", advice)
     await _require_unused(target, name)
     starts = (await plan_reset(target, name, start, topics)).changes
-    return replace(await _plan_settings(target, name, topics, settings), starts=starts)
+    settings = {**await _missing_defaults(target, name), **settings}
+    served = dict.fromkeys(change.topic for change in starts)
+    priorities = await fetch_topics(target, (side for topic in served for side in priority_topics_of(topic)))
+    with translated():
+        keeping = [
+            topic
+            for topic in dict.fromkeys([*served, *(priority.name for priority in priorities)])
+            if await may_start_keeping_tasks(target.cluster, topic)
+        ]
+    plan = await _plan_settings(target, name, topics, settings)
+    return replace(plan, starts=starts, keeping_topics=tuple(keeping))
+
+
+async def _missing_defaults(target: Target, name: str) -> dict[str, str]:
+    """The safe settings that the cluster supports, and that nobody has chosen for the group."""
+    (group,) = (await describe_configs(target, ConfigScope.GROUP, [name])).resources
+    defaults = safe_defaults()
+    with translated(), closing(Coordinator(target.cluster, CoordinatorType.GROUP, name)) as coordinator:
+        async with asyncio.timeout(target.timeout):
+            has_dead_letters = (await coordinator.connection()).features.get("share.version", 0) >= 2
+    if has_dead_letters:
+        defaults[DEAD_LETTER_TOPIC] = usual_dead_letter_topic(name, (await dead_letter_rules(target)).prefix)
+    unset = group.values().keys() - group.values("group").keys()
+    return {key: value for key, value in defaults.items() if key in unset}
 
 
 async def plan_queue_change(target: Target, name: str, settings: Mapping[str, str | None]) -> QueuePlan:
@@ -96,6 +135,9 @@ async def apply_queue_plan(target: Target, plan: QueuePlan) -> None:
         await create_topic(target, plan.new_topic, replication_factor=factor, configs=plan.new_topic_configs)
     if plan.opened_topic is not None:
         await alter_configs(target, ConfigScope.TOPIC, {plan.opened_topic: _OPEN})
+    for topic in plan.keeping_topics:
+        with translated():
+            await keep_unfinished_tasks(target.cluster, topic)
     await apply_config_change(target, ConfigPlan(ConfigScope.GROUP, plan.settings))
     if plan.starts:
         offsets = {(change.topic, change.partition): change.new for change in plan.starts}
@@ -130,11 +172,12 @@ async def _plan_settings(
 ) -> QueuePlan:
     if not settings:
         return QueuePlan(name, ())
-    if (dead_letter_topic := settings.get(DEAD_LETTER_TOPIC)) is not None:
+    dead_letter_topic = settings.get(DEAD_LETTER_TOPIC)
+    if dead_letter_topic:
         await _check_dead_letter_name(target, name, dead_letter_topic, topics)
         settings = {**settings, COPIES_RECORDS: "true"}
     plan = QueuePlan(name, (await plan_config_change(target, ConfigScope.GROUP, [name], settings)).changes)
-    if dead_letter_topic is None:
+    if not dead_letter_topic:
         return plan
     names = [dead_letter_topic, *(topic.partition(":")[0] for topic in topics)]
     values, _ = await resource_values(target, ConfigScope.TOPIC, names, [TAKES_DEAD_LETTERS, _MAX_BYTES])
@@ -161,11 +204,8 @@ async def _plan_settings(
 async def _check_dead_letter_name(target: Target, queue: str, name: str, topics: Sequence[str]) -> None:
     prefix = (await dead_letter_rules(target)).prefix
     example = f"Name it like {prefix or 'dlq.'}{queue}."
-    if not name or not name.startswith(prefix):
-        reason = (
-            f"a dead letter topic's name must begin with {prefix!r}" if name else "the topic's name is empty"
-        )
-        raise invalid(reason, example)
+    if not name.startswith(prefix):
+        raise invalid(f"a dead letter topic's name must begin with {prefix!r}", example)
     if name in (topic.partition(":")[0] for topic in topics):
         raise invalid(
             f"the queue reads {name}, and would get its own dead letters as tasks", "Name another topic."

@@ -31,6 +31,7 @@ from kraft.server.http_api.queues.receipts import (
     failed,
     parse_receipt,
 )
+from kraft.server.http_api.queues.set_up import needs_set_up, set_up_queue
 from kraft.server.http_api.relay.serving import RelayedCaller
 from kraft.server.http_api.shown import (
     SMALL_BYTES,
@@ -117,6 +118,8 @@ class HttpQueues:
         topic = wanted.topic or call.path["queue"]
         _require_read(call, {topic})
         topics = [await call.client.topic(name) for name in (topic, *_priority_topics(call, topic))]
+        if needs_set_up(call, call.path["queue"]):
+            await set_up_queue(call, call.path["queue"], topic)
         member = self._member((call.client.caller, call.path["queue"], topic))
         member.subscribe(topics)
         taken = await member.take(wanted.max_tasks, wanted.timeout_ms / 1000)
