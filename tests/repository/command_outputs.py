@@ -173,18 +173,19 @@ def command_fields() -> dict[str, list[str]]:
 
 
 @contextmanager
-def staged_commands() -> Iterator[Iterator[tuple[str, list[str]]]]:
-    """Each command of LINES with its words, on a new cluster. The caller runs each before taking the next."""
+def staged_commands(script: str = LINES) -> Iterator[Iterator[tuple[str, list[str]]]]:
+    """Each command with its words, on a new cluster. The caller runs each before taking the next."""
 
     def commands() -> Iterator[tuple[str, list[str]]]:
-        lines = LINES.format(
-            bootstrap=stage.plan.bootstrap,
-            source=stage.addresses["kafka-1:9092"],
-            founded=stage.addresses["node-a:9092"],
-            registry_url=stage.addresses["http://localhost:8081"],
-            registry=f"-X schema.registry.url={stage.addresses['http://localhost:8081']}",
-        )
-        for line in lines.splitlines():
+        addresses = {
+            "bootstrap": stage.plan.bootstrap,
+            "source": stage.addresses["kafka-1:9092"],
+            "founded": stage.addresses["node-a:9092"],
+            "registry_url": stage.addresses["http://localhost:8081"],
+            "registry": f"-X schema.registry.url={stage.addresses['http://localhost:8081']}",
+        }
+        Path("addresses.json").write_text(json.dumps(addresses))
+        for line in script.format(**addresses).splitlines():
             command, _, arguments = line.partition(":")
             if need := need_of(line):
                 stage.prepare(need)

@@ -90,3 +90,12 @@ def test_each_side_loses_only_what_it_has_written_itself(directory: Path) -> Non
     assert losses("discard", directory) == [
         f"up to 3 records of {topic}, which the node has got since the takeover"
     ]
+
+
+def test_a_discard_removes_what_it_has_previewed(directory: Path) -> None:
+    own = directory / OWN_FOLDER
+    others = set(directory.iterdir()) - {own}
+    assert str(own) in command("discard", [directory])[1]
+    assert own.exists()
+    assert command("discard", [directory], "--execute")[0] == 0
+    assert set(directory.iterdir()) == others

@@ -71,6 +71,7 @@ async def test_a_topic_that_got_more_replicas_returns_to_the_autopilot(
     assert commands(found["advice"]) == ["autopilot release"]
     moved = await cli.run(found["command"].removeprefix("kraft "), "--execute", "--yes")
     assert "autopilot release one" in commands(moved.stderr)
+    assert (await cli.run("autopilot release one --dry-run")).rows == ["would release topic one"]
     await cli.run("autopilot release one")
     await own.start({3: {}})
     assert (await cli.run("brokers drain 2")).stdout.startswith("Broker 2 is empty.")

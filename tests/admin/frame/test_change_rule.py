@@ -138,6 +138,8 @@ def test_a_previewed_format_makes_no_directory(offline_cli, tmp_path) -> None:
     assert offline_cli("format --node-id 1 --dry-run --log-dirs", data).stdout == f"would format {data}\n"
     offline_cli("format --node-id 1 --dry-run --execute --log-dirs", data, status=2)
     assert not data.exists()
+    offline_cli("format --node-id 1 --execute --log-dirs", data)
+    assert list(tmp_path.iterdir()) == [data]
 
 
 @only_kraft

@@ -220,7 +220,8 @@ async def test_a_truncation_ends_a_divergence_and_a_gap_needs_none(old, new, nam
     await new(f"topics create -p 2 {name}.set-aside --config retention.ms=7d")
     assert "would not keep" in (await new(truncate, "--execute", status=1)).stderr
     await new(f"topics alter {name}.set-aside --config retention.ms=-1")
-    assert f"{name} 0 2 1" in (await new(truncate, "--execute")).rows
+    for mode in ("--dry-run", "--execute"):
+        assert f"{name} 0 2 1" in (await new(truncate, mode)).rows
     await new.has(name, dict(enumerate("abcde")))
     assert (await new(truncate, "--execute")).rows == ["No partition needs a truncation."]
 

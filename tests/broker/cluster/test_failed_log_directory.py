@@ -147,7 +147,11 @@ async def test_an_operator_retires_a_disk(site: Site) -> None:
     refused = await kraft.run("configs set --broker 1 cordoned.log.dirs=/nowhere", status=1)
     assert "/nowhere is not in log.dirs" in refused.stderr
 
-    assert "preview" in (await kraft.run("log-dirs move 1 --from", site.second)).stderr
+    preview = await kraft.run("log-dirs move 1 --from", site.second)
+    assert "preview" in preview.stderr
+    (planned,) = preview.rows[1:]
+    assert planned.startswith("t 0 ")
+    assert str(site.first) in planned
     await kraft.run("log-dirs move 1 --execute --throttle 1 --no-wait --from", site.second)
     assert f"{site.first} (future)" in (await kraft.run("log-dirs --broker 1 --replicas")).stdout
     assert await site.append("t") == 1

@@ -216,6 +216,9 @@ async def test_the_documented_steps_bring_a_tiered_topic_back_to_the_disks(tiere
 
 async def test_the_advice_for_lost_tiered_records_gives_them_up(tiered, cli, folder):
     max(folder.glob("data/*"), key=lambda path: path.stat().st_size).unlink()
+    preview = await cli.run_json("backups repair")
+    assert preview["lost"]
+    assert (await cli.run_json("backups repair --execute", status=1))["lost"] == preview["lost"]
     report = await cli.run("backups repair --execute", status=1)
     for line in re.findall("(?m)^  kraft (.+)", report.stdout):
         await cli.run(line)

@@ -55,6 +55,34 @@ async def test_lag_is_charted_and_a_reset_is_previewed(page: Page, target: Targe
 
 
 @only_kraft
+async def test_a_reset_covers_all_partitions_and_shows_its_time(
+    page: Page, target: Target, orders: str
+) -> None:
+    await commit_offsets(target, orders, {(orders, 0): 10})
+    await visit(page, f"#/groups?group={orders}")
+    await expect(figure(page, "Lag")).to_have_text("50")
+    await expect(page.get_by_text("The group has no offset in 1 partition")).to_be_visible()
+
+    dialog = await open_dialog(page, "Reset offsets")
+    await dialog.get_by_label("Move").select_option("To a time")
+    for typed in ("0400", "4:00 am"):
+        await fill(dialog, {"Time": typed})
+        await button(dialog, "Preview").click()
+        await expect(dialog).to_contain_text(re.compile(f"{typed}. is not a time"))
+    await fill(dialog, {"Time": "2025-01-01 21:56:00 UTC+9"})
+    await preview(dialog)
+    await expect(dialog).to_contain_text("at or after 2025-01-01 12:56:00 UTC")
+    await expect(figure(dialog, "Lag after")).to_have_text("4")
+
+    await dialog.get_by_label("Topic").select_option(orders)
+    await fill(dialog, {"Partitions": "1 0"})
+    await preview(dialog)
+    await expect(figure(dialog, "Partitions")).to_have_text("2")
+    await confirm(dialog, "Reset offsets")
+    await expect(figure(page, "Lag")).to_have_text("4")
+
+
+@only_kraft
 async def test_a_group_with_members_cannot_be_reset(
     page: Page, bootstrap: str, orders: str, billing: str
 ) -> None:
