@@ -659,6 +659,8 @@ class RestoredTopicRecord(msgspec.Struct, frozen=True):
     """Whether the topic is tiered, and the cluster's own bucket may lack some of its objects."""
     built: tuple[int, ...] = ()
     """The partitions that need the catalog no more, ascending, while other partitions still do."""
+    needs_groups: bool = False
+    """Whether the positions of the topic's groups are still to be restored. Needs level 18."""
 
 
 class RestoreRecord(msgspec.Struct, frozen=True):

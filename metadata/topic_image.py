@@ -97,6 +97,11 @@ class TopicImage(msgspec.Struct, frozen=True):
         """Whether some logs are still to be built from a backup."""
         return self.restored is not None and self.restored.needs_logs
 
+    @property
+    def awaits_groups(self) -> bool:
+        """Whether the topic must not serve yet, because its groups lack their positions from a backup."""
+        return self.restored is not None and self.restored.needs_groups
+
     def is_newly_restored(self, now_ms: int, period_ms: int) -> bool:
         """Whether the restore goes on, or has ended within the period. The end's date may be far ahead."""
         ended_ms = now_ms if self.is_restoring else self.restored_ms

@@ -31,7 +31,7 @@ from coordinator.group.formats import (
 from coordinator.group.mirrored_offsets import MIRRORED
 from coordinator.group.outcome import Effects
 from coordinator.group.topics import KnownTopics
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kafkawire.task_errors import REPLAY_GROUP_PREFIX
 
@@ -180,6 +180,12 @@ class Offsets:
         committed = self._groups.get(key.group_id, {}).get(key.topic, ())
         return key.partition in committed or key in self._unstable.get(key.group_id, ())
 
+    def lacks(self, key: OffsetKey) -> bool:
+        """Whether the group has no offset, committed or pending, in the topic that has this name now."""
+        committed = self._get(key)
+        is_missing = committed is None or self._is_of_earlier_topic(key.topic, committed)
+        return is_missing and key not in self.pending_of(key.group_id)
+
     def has(self, group_id: str) -> bool:
         """Whether the group has committed or pending offsets."""
         return group_id in self._groups or group_id in self._unstable
@@ -264,7 +270,10 @@ class Offsets:
         return tuple(found)
 
     def fetch(self, command: FetchOffsets) -> FetchedOffsets:
-        """The committed offsets in request order; all offsets if the request names no topics."""
+        """The committed offsets in request order; all offsets if the request names no topics.
+
+        Raises KafkaError for a missing offset that a restore may still bring.
+        """
         held = self._groups.get(command.group_id, {})
         asked = self.partitions_of(command.group_id) if command.topics is None else command.topics
         return tuple(
@@ -280,6 +289,8 @@ class Offsets:
             return FetchedOffset(partition, -1, -1, "", ErrorCode.UNSTABLE_OFFSET_COMMIT)
         committed = held.get(topic, {}).get(partition)
         if committed is None or self._is_of_earlier_topic(topic, committed):
+            if self._topics.awaits_groups(topic):
+                raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, f"{topic} is being restored.")
             return FetchedOffset(partition, -1, -1, "", ErrorCode.NONE)
         leader_epoch = -1 if committed.leader_epoch == MIRRORED else committed.leader_epoch
         return FetchedOffset(partition, committed.offset, leader_epoch, committed.metadata, ErrorCode.NONE)

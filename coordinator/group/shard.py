@@ -281,6 +281,22 @@ class GroupShard:
             self.offsets.replay_run(group_id, run, offset, now_ms)
             offset += len(run.records)
 
+    def restore(self, command: CommitOffsets, now: float, now_ms: int) -> ShardDecision[None]:
+        """Store the saved offsets that the group lacks, while their topic awaits them. Raises as `mirror`."""
+        del now
+        group_id = command.group_id
+        self._refuse_share(group_id)
+        missing = tuple(
+            saved
+            for saved in command.offsets
+            if self._topics.awaits_groups(saved.topic)
+            and self.offsets.lacks(OffsetKey(group_id, saved.topic, saved.partition))
+        )
+        runs, codes = self.offsets.commit(CommitOffsets(group_id, missing), now_ms)
+        for code in filter(None, codes):
+            raise KafkaError(code)
+        return ShardDecision(_records_of(runs), None)
+
     def mirror(self, command: MirrorOffsets, now: float, now_ms: int) -> ShardDecision[bool]:
         """Store the offsets of a mirror's source. The reply is whether the group has moved here.
 

@@ -121,6 +121,11 @@ class KnownTopics:
         image = self._every().get(name)
         return None if image is None else image.topic_id.bytes
 
+    def awaits_groups(self, name: str) -> bool:
+        """Whether the topic is being restored, and the positions of its groups are still to come."""
+        image = self._every().get(name)
+        return image is not None and image.awaits_groups
+
     def name_of(self, topic_id: bytes) -> str | None:
         """The topic's name; None if the topic was deleted."""
         return self._names.get(topic_id)

@@ -154,6 +154,12 @@ class RestoredTopic(msgspec.Struct, frozen=True):
     """The rows of the Iceberg table that returns with the topic."""
     table_warning: str | None = None
     """The reason why the topic's table does not return."""
+    with_groups: bool = False
+    """Whether each group and queue gets its position of the restore point."""
+    side_topics: tuple[str, ...] = ()
+    """The priority and delay topics that return with the topic. Their bytes are a part of `size`."""
+    left_out: tuple[str, ...] = ()
+    """The priority and delay topics that neither return nor exist."""
 
 
 DESCRIBE_BACKUPS: Final = PrivateCall(

@@ -366,6 +366,7 @@ async def restore(
     """Create a topic from the backup, with the same offsets. Shows a preview without --execute.
 
     Without --at, the newest point that has the topic is used, so a deleted topic can be restored.
+    Under its own name, the topic gets its priority and delay topics, and its groups' offsets.
     Warnings name the topic's newer records in the bucket, and other topics that have had the name.
     `kraft-node run --init --restore URL` restores a whole cluster.
     """
@@ -403,6 +404,6 @@ async def restore(
         plan = await ask(target, RESTORE_TOPIC, replace(asked, at_ms=None, number=plan.restore_point.number))
         session.done(f"created {asked.name}, whose restore is still in progress")
         with _waiting(session, "restoring", patience, plan.size) as on_look:
-            await wait_until_restored(target, asked.name, patience, on_look)
+            await wait_until_restored(target, [asked.name, *plan.side_topics], patience, on_look)
     document = {"topic": topic, "name": asked.name, **asdict(plan)}
     session.show(document, lambda: views.restored(topic, asked.name, plan, is_done=is_done), [asked.name])

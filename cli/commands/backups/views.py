@@ -245,7 +245,9 @@ def restored(topic: str, name: str, plan: RestoredTopic, *, is_done: bool) -> It
             "partitions": plan.partitions,
             "replicas": plan.replication_factor,
             "size": size(plan.size),
+            "groups": "continue as at the point" if plan.with_groups else "start as on a new topic",
         }
+        | ({"with the topics": ", ".join(plan.side_topics)} if plan.side_topics else {})
         | ({} if plan.table_rows is None else {"Iceberg table": counted(plan.table_rows, "row")})
     )
 
@@ -258,6 +260,11 @@ def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
         yield (
             f"{plan.behind} of {counted(plan.partitions, 'partition')} had no leader or an unfinished upload "
             "at this point, and may lack records that never reached the bucket."
+        )
+    if plan.left_out:
+        yield (
+            f"the topic's urgent or scheduled tasks are left out: {', '.join(plan.left_out)}. They return "
+            "only under the topic's own name, if they had a backup, and after `kraft features upgrade`."
         )
     if plan.table_warning:
         yield plan.table_warning
@@ -286,5 +293,5 @@ def restore_warnings(plan: RestoredTopic) -> Iterator[str]:
     """The ways in which the new topic may surprise."""
     if plan.was_mirrored:
         yield "the topic was a mirror's copy, so its last transactions may be split between partitions."
-    if plan.has_tasks:
+    if plan.has_tasks and not plan.with_groups:
         yield "the queues' progress is not restored, so workers will run finished tasks again."

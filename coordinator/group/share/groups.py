@@ -231,6 +231,16 @@ class ShareGroups:
         out.records.append(formats.target_epoch_record(group_id, group.epoch + 1, 0))
         return out.decision(None)
 
+    def begin_restore(
+        self, group_id: str, topic: KnownTopic, partitions: Iterable[int]
+    ) -> ShardDecision[None]:
+        """Prepare the states of a restored topic, also beside running workers. Raises GROUP_ID_NOT_FOUND."""
+        group = self._find(group_id)
+        if group is None:
+            return self.begin_reset(group_id, [(topic, partitions)])
+        stored = stored_topics.mark_initializing(group.stored, [(topic, partitions)])
+        return _storing(group, stored).decision(None)
+
     def check_unchanged(self, group_id: str, epoch: int | None) -> None:
         """Raise KafkaError(NON_EMPTY_GROUP) if a member or a reset has come since a mirror saw `epoch`."""
         group = self._find(group_id)

@@ -42,7 +42,8 @@ def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
     """The changes that the share coordinator has yet to make.
 
     A partition that was added to a known topic starts at 0. Its first records would otherwise be skipped by
-    `latest` (KAFKA-20742). The same holds for a priority topic that was added to a known topic.
+    `latest` (KAFKA-20742). The same holds for a priority topic that was added to a known topic. A
+    restored topic first gets the states of its backup.
     """
     known = {topic.name for topic_id, topic in stored.initialized.items() if topics.has(topic.name, topic_id)}
     initialize = {
@@ -50,7 +51,7 @@ def list_pending(stored: StoredTopics, topics: KnownTopics) -> StateChanges:
             topic.partitions, 0 if known & {topic.name, split_priority(topic.name)[0]} else UNSET
         )
         for topic_id, topic in stored.initializing.items()
-        if topics.has(topic.name, topic_id)
+        if topics.has(topic.name, topic_id) and not topics.awaits_groups(topic.name)
     }
     deleted = topics.existing(stored.deleting.values())
     delete = {topic.topic_id: topic.partitions for topic in deleted if topic.topic_id in stored.deleting}

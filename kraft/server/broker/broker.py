@@ -541,7 +541,15 @@ class BrokerServer:
         )
         self._base = base
         self._replication = _replication(base, self._publish, self._roles_changed, self._fetcher_changed)
-        bucket = Bucket(self, base, self._replication.syncs, network.open_store, self._overdue_erasures)
+        bucket = Bucket(
+            host=self,
+            base=base,
+            syncs=self._replication.syncs,
+            open_store=network.open_store,
+            overdue_erasures=self._overdue_erasures,
+            groups=lambda: self.groups,
+            queues=lambda: self.context.shares.groups,
+        )
         iceberg = Iceberg(self, base, bucket)
         self._maintenance = _maintenance(base, self._replication.syncs, self._find_spared, bucket, iceberg)
         self.cleaner = self._maintenance.cleaner

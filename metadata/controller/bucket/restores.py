@@ -28,8 +28,10 @@ from metadata.controller.commands.restore_commands import (
     HandOverUnbuilt,
     ImportMetadata,
     ReportBuiltLogs,
+    ReportRestoredGroups,
     RestoreCommand,
     RestoreOneTopic,
+    SideTopic,
 )
 from metadata.controller.decision import Decision, DecisionSteps, View
 from metadata.controller.partitions.election import Change, change_partition
@@ -78,6 +80,8 @@ def decide_restore(view: View, command: RestoreCommand, topics: Topics) -> Decis
             records = [replace(image.restore, is_complete=True)] if image.restore.is_pending else []
         case RestoreOneTopic():
             view, records = yield from _restore_one(view, command, topics)
+        case ReportRestoredGroups():
+            records = _note_groups(image, command.topic_id)
         case ReportBuiltLogs():
             records = _note_built(image, command.partitions, command.now_ms)
         case HandOverUnbuilt():
@@ -135,7 +139,8 @@ def _restore_one(
 ) -> Generator[_Records, View, tuple[View, _Records]]:
     source = command.source
     topic = command.topic
-    view, (replicas,) = yield from topics.place(view, [_size(view, topic)])
+    family = (SideTopic(topic, command.table), *command.side_topics)
+    view, placements = yield from topics.place(view, [_size(view, member.topic) for member in family])
     image = view.image
     known = image.topics.get(topic.name)
     running = None if known is None else known.restored
@@ -146,15 +151,29 @@ def _restore_one(
     )
     if is_repeated_command:
         return view, ()
-    check_not_internal(topic.name)
-    check_new_name(image, topic.name, TakenNames(image.topics, view.config.name_rules))
+    if command.with_groups or command.side_topics:
+        require(image, Level.SAFE_DEFAULTS, "The restore of a topic's groups and side topics")
+    taken = TakenNames(image.topics, view.config.name_rules)
+    for member in family:
+        check_not_internal(member.topic.name)
+        check_new_name(image, member.topic.name, taken)
     if source.urls[0] != image.bucket.url or image.has_given_up(source.catalog, source.number):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"The restore point {source.number} has expired.")
     added = Additions(view, image.leader_epochs_end)  # above each epoch in the restored batches
-    topic_id = topics.new_id()
-    _add(added, source, topic, topic_id, replicas)
-    tables = [] if command.table is None else [replace(command.table, topic_id=topic_id)]
+    tables = []
+    for member, replicas in zip(family, placements, strict=True):
+        topic_id = topics.new_id()
+        _add(added, source, member.topic, topic_id, replicas, needs_groups=command.with_groups)
+        if member.table is not None:
+            tables.append(replace(member.table, topic_id=topic_id))
     return view, () if command.validate_only else [*added.records(), *tables]
+
+
+def _note_groups(image: MetadataImage, topic_id: UUID) -> _Records:
+    topic = image.topics.by_id.get(topic_id)
+    if topic is None or topic.restored is None or not topic.awaits_groups:
+        return ()
+    return [replace(topic.restored, needs_groups=False)]
 
 
 def _size(view: View, topic: BackedUpTopic) -> tuple[int, int]:
@@ -162,7 +181,13 @@ def _size(view: View, topic: BackedUpTopic) -> tuple[int, int]:
 
 
 def _add(
-    added: Additions, source: BackupSource, topic: BackedUpTopic, topic_id: UUID, replicas: list[ReplicaIds]
+    added: Additions,
+    source: BackupSource,
+    topic: BackedUpTopic,
+    topic_id: UUID,
+    replicas: list[ReplicaIds],
+    *,
+    needs_groups: bool = False,
 ) -> None:
     image = added.view.image
     factor = len(replicas[0])
@@ -179,6 +204,7 @@ def _add(
             source.catalog,
             topic.source_topic_id,
             needs_objects=is_tiered(topic.configs),
+            needs_groups=needs_groups,
         ),
         *(ConfigRecord(ConfigResourceType.TOPIC, topic.name, *config) for config in topic.configs.items()),
     ]

@@ -52,6 +52,13 @@ class CompleteRestore(msgspec.Struct, frozen=True):
     """All metadata are imported, and brokers may serve."""
 
 
+class SideTopic(msgspec.Struct, frozen=True):
+    """A priority or delay topic. See `RestoreOneTopic` for the `table`."""
+
+    topic: BackedUpTopic
+    table: IcebergTableRecord | None = None
+
+
 class RestoreOneTopic(msgspec.Struct, frozen=True):
     """Create a topic from a catalog of the cluster's own bucket. Raises as the creation of a topic fails."""
 
@@ -60,6 +67,16 @@ class RestoreOneTopic(msgspec.Struct, frozen=True):
     validate_only: bool = False
     table: IcebergTableRecord | None = None
     """The topic's Iceberg table, apart from the new topic id. Needs level 15."""
+    with_groups: bool = False
+    """Whether the topics serve only after `ReportRestoredGroups`. Needs level 18."""
+    side_topics: tuple[SideTopic, ...] = ()
+    """The topic's priority and delay topics, which are created together with it. Needs level 18."""
+
+
+class ReportRestoredGroups(msgspec.Struct, frozen=True):
+    """The groups of a restored topic have their positions, so the topic may serve."""
+
+    topic_id: UUID
 
 
 class BuiltPartition(NamedTuple):
@@ -87,5 +104,11 @@ class HandOverUnbuilt(msgspec.Struct, frozen=True):
 
 
 RestoreCommand = (
-    BeginRestore | ImportMetadata | CompleteRestore | RestoreOneTopic | ReportBuiltLogs | HandOverUnbuilt
+    BeginRestore
+    | ImportMetadata
+    | CompleteRestore
+    | RestoreOneTopic
+    | ReportRestoredGroups
+    | ReportBuiltLogs
+    | HandOverUnbuilt
 )

@@ -157,8 +157,9 @@ def bucket_story(cluster):
     yield restore_commands.BeginRestore(source, ())
     yield restore_commands.ImportMetadata(source, (), (saved,))
     yield restore_commands.CompleteRestore()
-    yield restore_commands.RestoreOneTopic(source, saved)
+    yield restore_commands.RestoreOneTopic(source, saved, with_groups=True)
     restored = cluster.image.topics.get("restored")
+    yield restore_commands.ReportRestoredGroups(restored.topic_id)
     yield restore_commands.HandOverUnbuilt(restored.topic_id, 0, 0)
     partition = cluster.partition("restored")
     built = restore_commands.BuiltPartition(

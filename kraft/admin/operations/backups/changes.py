@@ -66,8 +66,15 @@ async def create_restore_point(
         await waiting.pause(problems)
 
 
-async def wait_until_restored(target: Target, name: str, patience: float, on_look: OnLook) -> None:
-    """Wait until a restored topic can be read. Gives up after `patience` seconds of its own trouble."""
+async def wait_until_restored(target: Target, names: Sequence[str], patience: float, on_look: OnLook) -> None:
+    """Wait until restored topics can be read. Gives up after `patience` seconds of a topic's own trouble."""
+    arrived = 0
+    for name in names:
+        arrived = await _wait_for_logs(target, name, patience, on_look, arrived)
+
+
+async def _wait_for_logs(target: Target, name: str, patience: float, on_look: OnLook, arrived: int) -> int:
+    """`arrived` has the bytes of the earlier topics. The result also has this topic's."""
     waiting = _Patience(
         patience, shell_safe(t"The brokers keep trying, until you run `kraft topics delete {name}`.")
     )
@@ -77,7 +84,7 @@ async def wait_until_restored(target: Target, name: str, patience: float, on_loo
         try:
             status = await backup_status(target)
             if any(saved.name == name and not saved.is_restoring for saved in status.topics):
-                return
+                return arrived + size
             topic = await require_topic(target, name)
             size = sum(max(sizes.values()) for sizes in (await replica_sizes(target, [topic])).sizes.values())
             down = {
@@ -87,7 +94,7 @@ async def wait_until_restored(target: Target, name: str, patience: float, on_loo
             problems += (f"broker {broker_id} is down" for broker_id in sorted(down))
         except OperationError as error:
             problems = _as_problem(error)
-        on_look(size, problems)
+        on_look(arrived + size, problems)
         await waiting.pause(problems)
 
 

@@ -26,6 +26,8 @@ from metadata.image import MetadataImage
 
 if TYPE_CHECKING:
     from kraft.server.broker.bucket.service import BucketService
+    from kraft.server.broker.groups.coordinator import GroupCoordinator
+    from kraft.server.broker.shares.groups.service import ShareGroupService
     from logstore.remote.reads.reader import RemoteReader
 
 PEER_CALLS: Final[tuple[str, ...]] = (
@@ -40,6 +42,7 @@ PEER_CALLS: Final[tuple[str, ...]] = (
     "backup.release_kept",
     "backup.try_store",
     "replica.head",
+    "restore.positions",
 )
 """The calls of other brokers that the service's parts register. Such a call loads the service."""
 
@@ -54,11 +57,13 @@ class Bucket(LazyPart["BucketService"]):
         syncs: LogSyncs,
         open_store: OpenStore | None,
         overdue_erasures: Callable[[], list[str]],
+        groups: Callable[[], GroupCoordinator],
+        queues: Callable[[], ShareGroupService],
     ) -> None:
         def build() -> BucketService:
             from kraft.server.broker.bucket.service import BucketService
 
-            return BucketService(base, syncs, open_store)
+            return BucketService(base, syncs, open_store, groups, queues)
 
         super().__init__(host, build, PEER_CALLS)
         self._base = base

@@ -1,5 +1,8 @@
 """Assembles the parts that work with the bucket."""
 
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
 from kraft.server.broker.base import BrokerBase
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.admin.inspector import Inspector
@@ -8,6 +11,7 @@ from kraft.server.broker.bucket.checks.mender import Mender
 from kraft.server.broker.bucket.checks.scrubber import Scrubber
 from kraft.server.broker.bucket.reads.remote_reads import RemoteReads
 from kraft.server.broker.bucket.restore.builds import LogBuilds
+from kraft.server.broker.bucket.restore.positions import PositionRestores
 from kraft.server.broker.bucket.restore.reports import BuildReports
 from kraft.server.broker.bucket.restore.topic import TopicRestores
 from kraft.server.broker.bucket.rounds.calls import Calls
@@ -31,11 +35,22 @@ from kraft.server.broker.disks.log_syncs import LogSyncs
 from kraft.server.broker.part import Part
 from kraft.server.object_store.store import OpenStore
 
+if TYPE_CHECKING:
+    from kraft.server.broker.groups.coordinator import GroupCoordinator
+    from kraft.server.broker.shares.groups.service import ShareGroupService
+
 
 class BucketService:
     """The one list of these parts. They join the broker's list behind `Bucket`, in this order."""
 
-    def __init__(self, base: BrokerBase, syncs: LogSyncs, open_store: OpenStore | None) -> None:
+    def __init__(
+        self,
+        base: BrokerBase,
+        syncs: LogSyncs,
+        open_store: OpenStore | None,
+        groups: Callable[[], GroupCoordinator],
+        queues: Callable[[], ShareGroupService],
+    ) -> None:
         self._syncs = syncs
         access = BucketAccess(base, open_store, self._catalog_changed)
         self.access = access
@@ -70,6 +85,7 @@ class BucketService:
             self._log_starts,
             FollowerStarts(base),
             Candidates(access, calls),
+            PositionRestores(access, calls, groups, queues),
             LogBuilds(access),
             BuildReports(base),
             kept_checks,

@@ -120,8 +120,11 @@ class LogBuilds(Part):
         due = []
         for key in tuple(replicas.unbuilt):
             job = self._jobs.get(key)
-            if self._awaiting(key) is None:
+            topic = self._awaiting(key)
+            if topic is None:
                 replicas.resume_unbuilt(key)  # the replica copies its leader instead
+            elif topic.awaits_groups:
+                continue
             elif job is None or (job.task is None and job.retry_at <= now):
                 due.append(key)
         # First attempts go before retries, and internal topics before the users' topics.

@@ -89,6 +89,8 @@ class QueueStates:
                     ErrorCode.COORDINATOR_NOT_AVAILABLE, "The share coordinator is not available."
                 )
             finished = wanted[key]
+            if state.start_offset != finished.start:  # an operator has chosen another start
+                continue
             batches = [(first, end - 1, ACKNOWLEDGED, FINISHED_COUNT) for first, end in finished.ranges]
             count = finished.total - finished.start
             writes.append(

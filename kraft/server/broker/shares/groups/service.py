@@ -262,6 +262,30 @@ class ShareGroupService:
             await self._try_pending(group_id)
             await self._groups.submit(group_id, finish)
 
+    # -- restores ---------------------------------------------------------------------------------
+
+    async def store_restored(self, group_id: str, topic: KnownTopic, tasks: Mapping[int, Finished]) -> None:
+        """Give a queue its finished tasks in those partitions of a restored topic that have no state."""
+        by_key = {
+            ShareKey(group_id, UUID(bytes=topic.topic_id), index): finished
+            for index, finished in tasks.items()
+        }
+        async with self._changing(group_id):
+            if not self._groups.topics.awaits_groups(topic.name):
+                return
+            await self._groups.submit(
+                group_id, lambda shard, *_: shard.shares.begin_restore(group_id, topic, tasks)
+            )
+            starts = {}
+            for key, state in zip(by_key, await self._persister.summaries(list(by_key)), strict=True):
+                if state is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    starts[key.partition] = by_key[key].start
+                elif isinstance(state, ErrorCode):
+                    raise KafkaError(state, "The share coordinator is not available.")
+            # Only a reset ties the offsets to the present leader's log, and not to that of the first epoch.
+            await self._change_states(group_id, StateChanges({topic.topic_id: starts}, {}), is_reset=True)
+            await self.states.store_ranges(by_key)
+
     # -- lost states ------------------------------------------------------------------------------
 
     async def report_missing(self, key: ShareKey) -> bool:
