@@ -29,7 +29,7 @@ def shell_safe(text: Template) -> str:
     return "".join(pieces)
 
 
-def _filled(outline: str, values: tuple[Interpolation, ...]) -> str:
+def _filled(outline: str, values: tuple[Interpolation[object], ...]) -> str:
     def formatted(place: re.Match[str]) -> str:
         value = values[int(place[1])]
         return format(convert(value.value, value.conversion), value.format_spec)
@@ -37,7 +37,7 @@ def _filled(outline: str, values: tuple[Interpolation, ...]) -> str:
     return _PLACE.sub(formatted, outline)
 
 
-def _quoted(command: str, values: tuple[Interpolation, ...]) -> str:
+def _quoted(command: str, values: tuple[Interpolation[object], ...]) -> str:
     """One command. If an argument looks like a flag, the flags move before it, and `--` ends them."""
     words = list(_words(command, values))
     first_flag = next((index for index, (_, is_flag) in enumerate(words) if is_flag), len(words))
@@ -49,7 +49,7 @@ def _quoted(command: str, values: tuple[Interpolation, ...]) -> str:
     return " ".join([*arguments, *flags])
 
 
-def _words(command: str, values: tuple[Interpolation, ...]) -> Iterator[tuple[str, bool]]:
+def _words(command: str, values: tuple[Interpolation[object], ...]) -> Iterator[tuple[str, bool]]:
     """Each word as a shell needs it, and whether the program wrote the word as a flag."""
     for outline in command.split(" "):
         place = _PLACE.fullmatch(outline)
