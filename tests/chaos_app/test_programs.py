@@ -108,3 +108,10 @@ def test_avro_is_decoded_and_a_dead_letter_is_not_lost(flags, verdict, tmp_path)
 def test_an_example_passes(example, flags, value_of, tmp_path):
     write_records(tmp_path / "input.jsonl", value_of)
     assert report_of(tmp_path, flags, sys.executable, ROOT / "examples" / example)["verdict"] == "passed"
+
+
+def test_the_web_example_passes(tmp_path):
+    write_records(tmp_path / "orders.jsonl", lambda number: {"id": f"order-{number}", "cents": 100 + number})
+    server = ["-m", "uvicorn", "--port", "0", "--app-dir", ROOT / "examples/fastapi_service", "shop:app"]
+    report = report_of(tmp_path, "--input orders=orders.jsonl --output receipts", sys.executable, *server)
+    assert report["verdict"] == "passed"
