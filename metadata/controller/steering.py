@@ -32,7 +32,7 @@ from metadata.controller.drains import set_drain
 from metadata.controller.partitions.broken_links import is_reached_by_replicas
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
-from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
+from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards, until_synced
 from metadata.controller.settings.min_isr import lowered_defaults, with_cleared_elrs
 from metadata.durability import MIN_ISR
 from metadata.image import PartitionEntry, TopicImage
@@ -167,6 +167,8 @@ class _Steering:
             tuple(broker_id for broker_id in partition.adding if broker_id != gone),
             tuple(broker_id for broker_id in partition.removing if broker_id != stays),
         )
+        if self._view.rules(entry.topic.name).awaits_survivor:
+            assignment = until_synced(assignment, partition)
         return self._change(entry, Change(partition.isr, assignment=assignment))
 
     def _applies(self, move: Move) -> bool:

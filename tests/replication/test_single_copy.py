@@ -188,10 +188,10 @@ def test_a_last_replica_that_lags_leads_once_it_is_in_sync():
     assert_others_stay_until_sync(bench, 2)
 
 
-@pytest.mark.parametrize(("target", "survivor"), [(None, 1), ((2,), 2)])
-def test_a_growth_that_is_given_up_waits_for_the_sync_too(target, survivor):
+def half_grown(min_isr=1):
+    """The first replica and one of two new replicas have committed a record, and none has synced it."""
     bench = Bench(3, brokers=SYNCS)
-    bench.create((1,), min_insync_replicas=1)
+    bench.create((1,), min_insync_replicas=min_isr)
     reassign(bench, (1, 2, 3))
     bench.fetch(2, 1, times=2)
     assert bench.alter(1) == [ErrorCode.NONE]
@@ -199,8 +199,38 @@ def test_a_growth_that_is_given_up_waits_for_the_sync_too(target, survivor):
     bench.produce(1)
     bench.fetch(2, 1, times=2)
     assert bench.partition(1).high_watermark == 1
+    return bench
+
+
+@pytest.mark.parametrize(("target", "survivor"), [(None, 1), ((2,), 2)])
+def test_a_growth_that_is_given_up_waits_for_the_sync_too(target, survivor):
+    bench = half_grown()
     reassign(bench, target)
     assert_others_stay_until_sync(bench, survivor)
+
+
+@pytest.mark.parametrize("min_isr", [1, 2])
+def test_a_cancellation_keeps_a_new_replica_that_has_just_stopped(min_isr):
+    bench = half_grown(min_isr)
+    bench.fence(2)
+    reassign(bench, None)
+    assert_others_stay_until_sync(bench, 1)
+
+
+def test_a_cancellation_keeps_a_new_replica_while_the_first_one_is_down():
+    bench = half_grown(min_isr=2)
+    bench.fence(1)
+    reassign(bench, None)
+    state = bench.state()
+    assert (state.replicas, state.removing, state.leader) == ((1, 2), (2,), 2)
+
+
+def test_a_cancellation_drops_replicas_that_were_never_in_sync_at_once():
+    bench = Bench(2, brokers=SYNCS)
+    bench.create((1,), min_insync_replicas=1)
+    reassign(bench, (1, 2))
+    reassign(bench, None)
+    assert bench.state().replicas == (1,)
 
 
 def test_the_last_replica_commits_only_synced_records_while_its_proposal_travels():

@@ -19,7 +19,7 @@ from metadata.controller.decision import (
 )
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import awaited_copies, brokers_of, with_copies
-from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
+from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards, until_synced
 from metadata.controller.topics.assignment import check_replica_list
 from metadata.controller.topics.origins import placed_by_user
 from metadata.image import PartitionEntry, PartitionImage
@@ -111,10 +111,8 @@ def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> Partitio
             f"Unable to revert partition assignment for {entry.topic.name}:{entry.number} because it would "
             "require an unclean leader election.",
         )
-    added = tuple(sorted(set(partition.isr).difference(originals)))
-    leaves_survivor = len(originals) == 1 and originals[0] in partition.isr and bool(added)
-    if leaves_survivor and rules.awaits_survivor:
-        assignment = ReplicaSets((*originals, *added), removing=added)
+    assignment = until_synced(ReplicaSets(originals), partition)
+    if rules.awaits_survivor and assignment.survivor in complete:
         return _changed(view, entry, Change(partition.isr, assignment=assignment))
     change = Change(
         tuple(replica for replica in partition.isr if replica in originals),

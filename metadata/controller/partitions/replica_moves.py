@@ -64,6 +64,19 @@ def towards(partition: PartitionImage, target: tuple[int, ...], brokers: Registe
     return ReplicaSets((*target, *removing), adding, removing)
 
 
+def until_synced(assignment: ReplicaSets, partition: PartitionImage) -> ReplicaSets:
+    """An assignment that gives up new replicas. Beside a survivor, those that have been in sync stay for now.
+
+    A replica that has just left the ISR may still have the only copy of a record that is on a disk.
+    """
+    if len(assignment.target) > 1:
+        return assignment
+    former = (member.broker_id for member in partition.former_isr)
+    copies = tuple(sorted({*partition.isr, *partition.elr, *former}.difference(assignment.replicas)))
+    removing = tuple(sorted((*assignment.removing, *copies)))
+    return ReplicaSets((*assignment.replicas, *copies), assignment.adding, removing)
+
+
 def replaced_on_machines(
     assignment: ReplicaSets, isr: tuple[int, ...], brokers: Registered
 ) -> tuple[ReplicaSets, tuple[int, ...]]:
