@@ -17,7 +17,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlte
 from kraft.credentials.certificates import Validity
 from kraft.launch.local_cluster import HOST, reserve_port
 from kraft.process import line_budget
-from kraft.server.config import Address
+from kraft.server.config import ListenerAddress
 from kraft.server.node import NodeFailureError
 from kraft.server.security.open_listeners import warn_if_reachable, without_login
 from kraft.server.security.tls import clients
@@ -249,6 +249,14 @@ async def test_a_secure_cluster_gets_no_plain_listener_by_a_dynamic_config(tmp_p
         ({"listeners": "PLAINTEXT://:1", "node.listener": ":2"}, ["PLAINTEXT://0.0.0.0:1,NODE://0.0.0.0:2"]),
         ({"listeners": "PLAINTEXT://localhost:1"}, []),
         ({"listeners": "SSL://192.0.2.1:1"}, ["SSL://192.0.2.1:1"]),
+        (
+            {
+                "listeners": "PLAINTEXT://192.0.2.1:1",
+                "node.listener": None,
+                "advertised.node.listener": "127.0.0.1:9093",
+            },
+            ["PLAINTEXT://192.0.2.1:1,NODE://192.0.2.1:9093"],
+        ),
         ({"listeners": "SSL://:1", "node.listener": ":2", "ssl.client.auth": "required"}, []),
         (
             {"listeners": "SASL_SSL://:1,SSL://:3", "sasl.enabled.mechanisms": "SCRAM-SHA-512"},
@@ -267,10 +275,10 @@ async def test_one_line_names_the_listeners_that_are_open_to_other_machines(
 async def test_a_starting_node_looks_for_open_listeners(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    examined: list[dict[str, Address]] = []
+    examined: list[list[ListenerAddress]] = []
     monkeypatch.setattr("kraft.server.node.warn_if_reachable", examined.append)
     async with running(tls_config(tmp_path, settings())):
-        assert [set(each) for each in examined] == [{"MAYBE", "OPEN"}]
+        assert [{name for name, _ in listeners} for listeners in examined] == [{"MAYBE", "OPEN"}]
 
 
 async def test_required_certificates_are_never_waived(tmp_path: Path, log: Log) -> None:

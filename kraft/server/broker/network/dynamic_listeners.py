@@ -18,6 +18,7 @@ from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.network.listener import BACKLOG, Listeners
 from kraft.server.config.values import (
     Address,
+    ListenerAddress,
     SecurityProtocol,
     parse_items,
     parse_listeners,
@@ -181,7 +182,7 @@ async def _serve(
                 sockets = await stack.enter_async_context(_listening(address))
                 _EVENTS.info("listener.added", listener=name, address=str(address))
                 if tls is None or not tls.requires_certificate(name):
-                    warn_if_reachable({name: address})
+                    warn_if_reachable([ListenerAddress(name, address)])
                 await listeners.serve(name, sockets)
         except (OSError, ValueError, TlsError) as error:
             _EVENTS.error(
