@@ -13,6 +13,8 @@ from kraft.system import files
 from kraft.system.user_folders import state_folder
 from logstore.checkpoints import META_PROPERTIES
 
+_SIGNS_OF_A_START = (MEMBERSHIP_FILE, "cluster.properties", "__cluster_metadata-0")
+
 
 def with_default_directory(start: Start) -> Start:
     """The start with `log.dirs` in the user's state folder, if its data belong there. Raises ConfigError."""
@@ -39,6 +41,11 @@ def _lasting_directory(start: Start) -> str | None:
             raise ConfigError(f"the node has no place for its data: {error}. Pass --log-dirs.") from None
         return None
     if not _has_data(lasting):
+        if founds_or_joins and is_temporary_used and _is_only_formatted(build.DEFAULT_LOG_DIR):
+            raise ConfigError(
+                f"{build.DEFAULT_LOG_DIR}: is formatted, but a reboot may empty it. "
+                f"Move the directory to {lasting}, or pass --log-dirs."
+            )
         return lasting if founds_or_joins and not is_temporary_used else None
     is_other_node_meant = is_temporary_used and not _has_file(build.DEFAULT_LOG_DIR, MEMBERSHIP_FILE)
     return lasting if founds_or_joins or not is_other_node_meant else None
@@ -46,6 +53,11 @@ def _lasting_directory(start: Start) -> str | None:
 
 def _has_data(directory: str) -> bool:
     return _has_file(directory, MEMBERSHIP_FILE) or _has_file(directory, META_PROPERTIES)
+
+
+def _is_only_formatted(directory: str) -> bool:
+    """Whether `format` has prepared the directory, perhaps with users, and no node has run there."""
+    return not any(_has_file(directory, name) for name in _SIGNS_OF_A_START)
 
 
 def _has_file(directory: str, name: str) -> bool:

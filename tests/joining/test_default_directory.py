@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from cli.format import format_directories
 from cli.plain_arguments import read_arguments
-from cli.run import read_start
+from cli.run import gather_config, read_start
 from kraft.server.config import ConfigError, build
 from kraft.server.config.build import directories_in
 from kraft.system.files import HOME_VARIABLE
@@ -15,7 +16,7 @@ from kraft.system.user_folders import state_folder
 LASTING = "home/.local/state/kraft-node/data"
 TEMPORARY = "tmp/kafka-logs"
 MEMBER = ("membership.json", "meta.properties")
-PLAIN = ("meta.properties",)
+PLAIN = ("meta.properties", "cluster.properties")
 
 
 @pytest.fixture(autouse=True)
@@ -51,6 +52,19 @@ def test_a_member_lives_outside_tmp_unless_its_data_are_there(line, stored, expe
         for name in names:
             (tmp_path / folder / name).touch()
     assert directory_of(line, {HOME_VARIABLE: str(tmp_path / "home")}) == tmp_path / expected
+
+
+@pytest.mark.parametrize("line", ["--init", "--join token"])
+def test_a_new_member_refuses_a_directory_that_was_formatted_in_tmp(line, tmp_path):
+    environment = {HOME_VARIABLE: str(tmp_path / "home")}
+    config = gather_config(read_arguments(["--node-id", "1"]), environment)
+    format_directories(config, [], ignore_formatted=False)
+    assert directory_of("", environment) == tmp_path / TEMPORARY
+    with pytest.raises(ConfigError, match="Move the directory"):
+        directory_of(line, environment)
+    (tmp_path / LASTING).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / TEMPORARY).rename(tmp_path / LASTING)
+    assert directory_of(line, environment) == tmp_path / LASTING
 
 
 @pytest.mark.parametrize("flag", ["--log-dirs=data", "--set=log.dir=data", "--set=metadata.log.dir=data"])
