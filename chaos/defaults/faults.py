@@ -6,8 +6,9 @@ loses its power or its disk until all replicas are back in sync.
 A node that boots without its disk writes to a *stand-in*, the empty mount point. The disk's return hides the
 stand-in, and so loses the copies there. The operator therefore waits until other brokers have these records.
 
-A voter of a static quorum forgets its votes and its entries with its disk. So its disk changes only while
-both other voters have all metadata, as docs/replacing.md demands.
+A voter boots without its disk while the two others keep their metadata, even if they are down or behind. The
+disk that returns is an earlier image of that voter. So it returns only while both other voters have all
+metadata, as docs/replacing.md demands.
 """
 
 from collections import defaultdict
@@ -17,7 +18,8 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from chaos.cluster.faults import Faults
-from chaos.cluster.machines.nodes import Machine
+from chaos.cluster.machines.nodes import LOG_DIR, Machine
+from chaos.quorum.empty_disks import can_spare_disk
 from chaos.simulation.disk import DiskConditions, SimulatedDisk
 from kafkawire.aliases import PartitionName
 from metadata.durability import MIN_ISR
@@ -212,8 +214,13 @@ class NodeFaults(Faults):
         return f"{_name(node)} for {seconds:.1f}"
 
     def _sharing_disk(self, node: Node) -> Node:
-        """The broker of a stopped node, and sometimes its voter, if the quorum can spare that disk."""
-        if len(node) == 1 or self._rng.random() < 0.5 or not self._others_have_all_metadata(node[-1]):
+        """The broker of a stopped node, and mostly its voter, if the quorum can spare that disk."""
+        others = [
+            machine.storage
+            for machine in self._machines.values()
+            if machine.is_controller and machine not in node
+        ]
+        if len(node) == 1 or self._rng.random() < 0.25 or not can_spare_disk(others, LOG_DIR):
             return node[:1]
         self.exercised["a voter boots with an empty disk"] += 1
         return node

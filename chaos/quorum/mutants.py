@@ -83,6 +83,10 @@ MISTAKES = Scenario(rates={"mistake": True, "length": 0.5})
 DYNAMIC = {"dynamic": True, "seesaw": False, "mistake": False}
 CHANGES = Scenario({"voters": 3}, DYNAMIC | {"spares": 2, "change": 0.1, "recovery": False})
 LOST_DISKS = Scenario({"voters": 3}, DYNAMIC | {"lose_disk": 0.3, "recovery": False})
+EMPTY_DISKS = Scenario(
+    DEPOSED_LEADERS.shape,
+    {**DEPOSED_LEADERS.rates, "dynamic": False, "seesaw": False, "mistake": False, "lose_disk": 0.3},
+)
 SHORT_TERMS = {"short_terms": 0.0, "seesaw": False, "mistake": False, "recovery": False, "length": 0.5}
 RECOVERIES = Scenario({"voters": 3}, DYNAMIC | {"recovery": True, "length": 0.5})
 
@@ -138,6 +142,17 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "foreign-log-overwrites": Mutant(
         "8: empty controllers overwrite the metadata log", _without(admits_origin=_always), MISTAKES
+    ),
+    "newcomer-counts-at-once": Mutant(
+        "a static voter with an empty disk votes and acknowledges as if it had promised nothing",
+        (
+            Edit(
+                "kraft.server.quorum.raft.newcomer:Newcomer.hear",
+                "not self._has_heard_of_history and ",
+                "",
+            ),
+        ),
+        EMPTY_DISKS,
     ),
     "two-changes-at-once": Mutant(
         "9: the voters change again before the last change is committed",

@@ -165,6 +165,9 @@ class SimulatedNode:
         driver = self.driver
         self.driver = None
         self.context.network.leave(self.node_id)
+        if self._timer is not None:  # it would keep the next process from setting its own
+            self._timer.cancel()
+            self._timer = None
         self._mailbox.clear()
         self.paused = False
         self.speculative_offset = None

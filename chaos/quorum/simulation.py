@@ -2,7 +2,9 @@
 
 Nodes crash, lose power, pause and restart. Connections break, stall in one or both directions, and recover.
 Disks are slow or stall. Snapshots are taken every few records. Clients send proposals, some stale, to any
-node that considers itself leader. Finally all faults are healed and the quorum must make progress.
+node that considers itself leader. A minority of the voters returns with an empty disk. Finally all faults are
+healed and the quorum must make progress.
+
 Some histories then go on with an operator's mistake, after which the quorum must make progress again.
 Others go on with a series of short terms, which reaches the hard cases of Raft.
 
@@ -16,10 +18,11 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from chaos.quorum.changing_voters import ChangingVoters
+from chaos.quorum.empty_disks import can_spare_disk
 from chaos.quorum.invariants import InvariantError, QuorumInvariants
 from chaos.quorum.lost_majority import LostMajority
 from chaos.quorum.mistakes import Mistakes
-from chaos.quorum.node import QuorumContext, SimulatedNode
+from chaos.quorum.node import DIRECTORY, QuorumContext, SimulatedNode
 from chaos.quorum.short_terms import TERMS, ShortTerms
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions, SimulatedNetwork
@@ -34,7 +37,7 @@ CONVERGENCE_TIMEOUT = 5.0
 MAX_EVENTS = 200_000
 """Event limit per history. A typical history has a few thousand."""
 SEESAW = {
-    **dict.fromkeys(("crash", "reset", "disconnect", "pause", "stall", "resign")),
+    **dict.fromkeys(("crash", "reset", "disconnect", "pause", "stall", "resign", "lose_disk")),
     "seesaw": True,
     "length": 3.5,
     "propose": 0.02,
@@ -70,12 +73,12 @@ class QuorumFaultRates:
     """Whether nodes are at last started with other voters, or beside empty nodes."""
     short_terms: float = 0.0
     """The history ends with `ShortTerms` if this is below the share for its number of nodes."""
+    lose_disk: float | None = None
     dynamic: bool = False
     """Whether the quorum becomes dynamic. The fields below count only then."""
     spares: int = 0
     """Nodes that begin as learners."""
     change: float | None = None
-    lose_disk: float | None = None
     move: float | None = None
     recovery: bool = False
 
@@ -221,6 +224,8 @@ class QuorumHistory:
             self._chances.repeat(rates.change, end, changing.change)
             self._chances.repeat(rates.lose_disk, end, changing.lose_disk)
             self._chances.repeat(rates.move, end, changing.move)
+        else:
+            self._chances.repeat(rates.lose_disk, end, self._lose_disk)
         self._chances.repeat(rates.crash, end, self._crash)
         self._chances.repeat(rates.reset, end, self._reset)
         self._chances.repeat(rates.disconnect, end, self._disconnect)
@@ -296,6 +301,14 @@ class QuorumHistory:
             for node in up if together else [self._rng.choice(up)]:
                 node.crash(power_lost=self._rng.random() < self._rates.power)
                 self._restart_later(node)
+
+    def _lose_disk(self) -> None:
+        node = self._rng.choice(self.nodes)
+        others = [other.storage for other in self.nodes if other is not node]
+        if node.is_up and can_spare_disk(others, DIRECTORY):
+            node.crash(power_lost=True)
+            node.replace_disk(keeps_voters=True)
+            self._restart_later(node)
 
     def _restart_later(self, node: SimulatedNode) -> None:
         self._chances.after(self._rates.down, self._restart, node)

@@ -49,10 +49,11 @@ class VoterInvariants:
         return [voters for index, voters in self._appended if index >= since]
 
     def has_replaced(self, node_id: int, voters: VoterSet) -> bool:
-        """Whether a node runs on another directory than its seat in `voters` has."""
-        return voters.is_dynamic and (node_id, self._seen[node_id].driver.own.directory_id) not in _seats(
-            voters
-        )
+        """Whether a node runs on another directory than its seat in `voters` has, or has yet to catch up."""
+        driver = self._seen[node_id].driver
+        if not voters.is_dynamic:
+            return driver.newcomer.is_waiting
+        return (node_id, driver.own.directory_id) not in _seats(voters)
 
     def started(self, node_id: int, driver: QuorumDriver) -> None:
         """Check that a node which keeps its directory id has kept its entries."""

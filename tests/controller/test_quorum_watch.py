@@ -24,6 +24,7 @@ def logged(caplog: pytest.LogCaptureFixture, *sights: QuorumView) -> list[str]:
         (QuorumView(2, (2, 3), (3,)), "2: connected but silent"),
         (QuorumView(None, (2,), (2,), refused=(2,)), "2: in another quorum; 3: not reachable"),
         (QuorumView(None, (2, 3), (2, 3), disk_stalled=True), "a write to this controller's disk"),
+        (QuorumView(None, (2,), (2,), awaited=(3,)), "this controller began with an empty directory"),
         (QuorumView(None, (2, 3), (2, 3)), "2,3: in contact but no leader"),
     ],
 )

@@ -86,7 +86,9 @@ def test_an_empty_majority_does_not_overwrite_the_log(make_cluster, snapshots, r
     assert "its metadata log has the id" in said[0][1]
     assert all("metadata log" in each.log.identity.refused[1] for each in strangers)
     stop(*strangers)
-    cluster.new_node(2, (1, 2, 3)).start()
+    for node_id in (2, 3):
+        cluster.new_node(node_id, (1, 2, 3)).start()
+        cluster.run(1.0)
     cluster.commit([b"d"])
     assert node.records == [b"a", b"b", b"c", b"d"]
 

@@ -72,6 +72,7 @@ class WatchedDriver(QuorumDriver):
         """The senders of the votes of each term, and of the pre-votes in the term before it."""
         self._asked_to_stand: set[int] = set()
         self._stood: set[int] = set()
+        self._was_newcomer = self.newcomer.is_waiting
         self._led: int | None = None
         self._rising = self._never_falling()
         if store.snapshot is not None:
@@ -152,7 +153,10 @@ class WatchedDriver(QuorumDriver):
     def _check_elections(self, earlier_term: int) -> None:
         term = self.term
         is_alone = len(self.voters.voters) == 1
-        if term > earlier_term and self.log.getVotedForNodeId() == self.node_id and not is_alone:
+        has_own_vote = term > earlier_term and self.log.getVotedForNodeId() == self.node_id
+        has_forgone_vote = self._was_newcomer and self.counters.elections == len(self._stood)
+        self._was_newcomer = self.newcomer.is_waiting
+        if has_own_vote and not is_alone and not has_forgone_vote:
             assert self.is_voter, "a learner stands"
             assert term in self._asked_to_stand or self._has_majority("pre_vote", term), "a needless election"
             self._stood.add(term)

@@ -266,6 +266,7 @@ class QuorumMember:
             disk_stalled=driver.disk_stalled,
             voters=driver.voters.ids,
             is_dynamic=driver.voters.is_dynamic,
+            awaited=driver.newcomer.awaited,
         )
         self._watch.check(view, now)
         links.heard.clear()

@@ -25,6 +25,8 @@ class QuorumView(NamedTuple):
     voters: Sequence[int] | None = None
     """None stands for the configured voters."""
     is_dynamic: bool = False
+    awaited: Collection[int] = ()
+    """The voters that this controller must hear from before it votes."""
 
 
 class QuorumWatch:
@@ -75,12 +77,17 @@ class QuorumWatch:
                 needed=needed,
                 voters=len(voters),
                 reason=reason,
-                advice=moved if reachable < needed else "Read the logs of the other voters.",
+                advice=moved if reachable < needed or view.awaited else "Read the logs of the other voters.",
             )
 
     def _reason(self, view: QuorumView, now: float) -> str:
         if view.disk_stalled:
             return "a write to this controller's disk does not finish"
+        if view.awaited:
+            return (
+                "this controller began with an empty directory, and votes only after it has heard from "
+                f"{listed(view.awaited)}"
+            )
         states: dict[str, list[int]] = {}
         for peer in self._heard_at:
             if peer in view.refused:

@@ -38,6 +38,7 @@ from kraft.server.quorum.raft.hand_over import Ended, HandOver
 from kraft.server.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.server.quorum.raft.histories import Histories, own_commitment
 from kraft.server.quorum.raft.messages import MalformedMessageError, parse, parse_commitment
+from kraft.server.quorum.raft.newcomer import Newcomer
 from kraft.server.quorum.raft.peers import PLAIN, RaftPeers, SenderClaims
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.raft.reception import Incoming, Reception
@@ -137,13 +138,24 @@ class QuorumDriver:
             raft = Raft(config, journal, transport, snapshots, self)
         finally:
             ambient.leave()
-        elections = Elections(config, raft, journal, transport, links, self._rng, members)
+        self.newcomer = Newcomer(config, raft, journal, transport, identity)
+        elections = Elections(
+            config=config,
+            raft=raft,
+            journal=journal,
+            transport=transport,
+            links=links,
+            rng=self._rng,
+            members=members,
+            newcomer=self.newcomer,
+        )
         reception = Reception(
             config=config,
             raft=raft,
             journal=journal,
             transport=transport,
             elections=elections,
+            newcomer=self.newcomer,
             compaction=self._compaction,
             counters=self.counters,
         )
@@ -384,6 +396,7 @@ class QuorumDriver:
         if not self._is_started:
             return
         envelope = PLAIN
+        has_history = True
         if isinstance(message, dict) and STAMP in message:  # earlier releases send no stamp
             message = dict(message)
             stamp = message.pop(STAMP)
@@ -391,15 +404,16 @@ class QuorumDriver:
             if not self._admits(peer, stamp, introduction, message):
                 self.counters.refused_messages += 1
                 return
+            has_history = stamp[2]
             if introduction is not None:
                 envelope = SenderClaims(introduction, stamp[0] is not None, stamp[2])
         now = self._clock()
         has_work = self._proposals.has_queued or self._compaction.installs or self._hand_over.is_running
-        is_busy = self._inside or self._stopped or has_work
+        is_busy = self._inside or self._stopped or has_work or self.identity.is_newcomer
         members = self._members
         is_known = not (is_busy or members.moved) and members.renew(peer, envelope.introduction, now)
         if not (is_known and self._heartbeats.handle(peer, message, now)):
-            self._handle(partial(self._received, peer, message, envelope))
+            self._handle(partial(self._received, peer, message, envelope, has_history=has_history))
             return
         self._compaction.outgoing.allow_round(now)
         if not self._raft.is_leader:
@@ -500,7 +514,9 @@ class QuorumDriver:
         while self._notices:
             self._notices.popleft()()
 
-    def _received(self, peer: int, message: RaftMessage, envelope: SenderClaims) -> None:
+    def _received(
+        self, peer: int, message: RaftMessage, envelope: SenderClaims, *, has_history: bool
+    ) -> None:
         members = self._members
         now = self._now
         is_blank = self._journal.last_index == 1 and not self._compaction.installs
@@ -514,7 +530,9 @@ class QuorumDriver:
         is_stranger = envelope is PLAIN and members.is_fixed and peer not in members.other_voters
         if not is_admitted:
             self.counters.refused_messages += 1
-        elif is_stranger or not self._reception.handle(Incoming(peer, parsed, now, self._disk_stalled(now))):
+            return
+        self.newcomer.hear(peer, parsed, has_history=has_history)
+        if is_stranger or not self._reception.handle(Incoming(peer, parsed, now, self._disk_stalled(now))):
             self.counters.refused_messages += 1
             self._links.disconnect(peer)
 
@@ -522,6 +540,7 @@ class QuorumDriver:
         self._transport._onNodeConnected(self._raft.node(peer))
         self._peers.link_opened(peer, self._now)
         self._elections.link_opened(self._now)
+        self.newcomer.ask(peer)
         if self._members.voters.is_dynamic or self.generation:  # the peer may be reverted, or superseded
             self._elections.greet(peer)
         if self._raft.is_leader:
@@ -554,6 +573,7 @@ class QuorumDriver:
         if stalled and raft.is_leader and not members.is_alone:
             raft.step_down(now + self._config.election_timeout_max)
         self._hand_over.advance(now)
+        self.newcomer.advance(now)
         if self._may_tick():
             self._heartbeats.allow_for_own_pause(now)
             self._elections.before_tick(now, stalled)

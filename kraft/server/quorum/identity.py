@@ -32,6 +32,8 @@ STAMP = "quorum"
 SENDER = "sender"
 COMMITMENT = "committed"
 MAX_REFUSED_PEERS = 64
+_UNKNOWN = QuorumIdentity((), None)
+"""Only a newcomer stores this identity. Earlier releases stored none instead."""
 
 
 class VotersChangedError(Exception):
@@ -123,7 +125,7 @@ class IdentityKeeper:
         self._on_refusal = on_refusal
         self._journal = journal
         self._listener = listener
-        self._stored = store.identity or QuorumIdentity((), None)
+        self._stored = store.identity or _UNKNOWN
         self._seat = self._stored.seat or Seat(config.directory_id)
         is_configured = bool(config.voters) and self._stored.seat is None
         if is_configured:
@@ -133,7 +135,9 @@ class IdentityKeeper:
         self._fixed = VoterSet.fixed(self.fixed_voters)
         self.directory_id = self._seat.directory_id
         self._origin = self._stored.origin
-        self._is_new = store.vote.term == 0 and len(store.entries) <= 1
+        self._is_marked = store.identity == _UNKNOWN
+        self._is_new = self._is_marked or (store.vote.term == 0 and len(store.entries) <= 1)
+        self._may_have_forgotten = self._is_new and len(self.fixed_voters) > 1
         if store.identity is None and store.snapshot is None:
             self._origin = self._origin_in_log()
         self.refused: dict[int, str] = {}
@@ -152,6 +156,15 @@ class IdentityKeeper:
     def generation(self) -> int:
         """The generation of the local log; 0 if the quorum was never recovered."""
         return self._seat.generation
+
+    @property
+    def is_newcomer(self) -> bool:
+        """Whether this static voter began with an empty directory, and has not caught up (see `newcomer`)."""
+        return self._may_have_forgotten and self._stored.seat is None
+
+    def end_newness(self) -> None:
+        """This node counts as any other voter from now on, also after a restart."""
+        self._may_have_forgotten = False
 
     def join(self, generation: int) -> None:
         """Make an empty log part of a dynamic quorum. The configured voters never count after that."""
@@ -194,6 +207,11 @@ class IdentityKeeper:
         stored = self._stored
         has_voters = stored.voters or not self.fixed_voters
         if (has_voters and stored.origin is not None) or self._journal.getCurrentTerm() == 0:
+            return
+        if self.is_newcomer:
+            if not self._is_marked:
+                self._is_marked = True
+                self._journal.remember(_UNKNOWN)
             return
         voters = tuple(self.fixed_voters) if self._is_new or has_committed else stored.voters
         self._store(QuorumIdentity(voters, self._committed_origin(), stored.seat))

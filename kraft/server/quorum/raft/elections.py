@@ -7,6 +7,7 @@ from kraft.server.quorum.links import QuorumLinks, RaftMessage
 from kraft.server.quorum.members import Members
 from kraft.server.quorum.raft.ambient import ElectionRandomness
 from kraft.server.quorum.raft.guarded import GuardedTransport
+from kraft.server.quorum.raft.newcomer import Newcomer
 from kraft.server.quorum.raft.prevote import PreVote, PreVoteState, would_vote
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.storage.journal import Journal
@@ -28,6 +29,7 @@ class Elections:
         links: QuorumLinks,
         rng: ElectionRandomness,
         members: Members,
+        newcomer: Newcomer,
     ) -> None:
         self._config = config
         self._raft = raft
@@ -36,6 +38,7 @@ class Elections:
         self._links = links
         self._rng = rng
         self._members = members
+        self._newcomer = newcomer
         self._pre_vote = PreVote(members.voters.majority)
         self._leader_contact_at = -math.inf
         self._requested_at = -math.inf
@@ -114,7 +117,8 @@ class Elections:
     def _could_win(self, disk_stalled: bool) -> bool:
         members = self._members
         reachable = 1 + len(self._links.connected().intersection(members.other_voters))
-        return members.is_voter and not disk_stalled and reachable >= members.voters.majority
+        may_stand = members.is_voter and not self._newcomer.is_waiting
+        return may_stand and not disk_stalled and reachable >= members.voters.majority
 
     def _look_for_leader(self) -> None:
         """Greet all peers. The local set of voters may be outdated, and may lack the leader."""
@@ -158,6 +162,7 @@ class Elections:
             disk_stalled=disk_stalled,
         )
         granted = would_vote(own, peer, message["term"], message["last_log_term"], message["last_log_index"])
+        granted &= self._newcomer.may_vote_for(message)
         if granted:
             self._pre_vote.abandon()
             raft.election_deadline = max(raft.election_deadline, now + self._grace())

@@ -37,6 +37,8 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
         self._snapshots = snapshots
         self._held: deque[_Held] = deque()
         self._reply_next: int | None = None
+        self.acknowledges = True
+        """Whether a leader may count on this node. Otherwise it gets only rejections (see `newcomer`)."""
 
     def send(self, node: Any, message: RaftMessage) -> bool:
         """pysyncobj's interface; `node.id` is the peer's id."""
@@ -59,6 +61,8 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
 
     def reply(self, peer: int, next_index: int, *, success: bool, reset: bool) -> None:
         """Answer an append_entries, in the current term."""
+        if success and not self.acknowledges:
+            return
         fields = {"next_node_idx": next_index, "success": success, "reset": reset}
         self.send_when_durable(
             peer, {"type": "next_node_idx", "term": self._journal.getCurrentTerm(), **fields}
@@ -66,7 +70,7 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
 
     def reply_alive(self, peer: int) -> None:
         """Confirm contact to the leader, without acknowledging entries or waiting for the disk."""
-        if self._journal.term_is_durable:
+        if self.acknowledges and self._journal.term_is_durable:
             says = {"next_node_idx": 0, "success": False, "reset": False}
             self._send(peer, {"type": "next_node_idx", "term": self._journal.getCurrentTerm(), **says})
 

@@ -399,6 +399,12 @@ class Raft(SyncObj):  # type: ignore[misc]
             self._SyncObj__setState(_FOLLOWER)
             self._SyncObj__raftLeader = None
 
+    def forgo_vote(self, term: int) -> None:
+        """Vote for no other node up to `term`, and follow no leader of an earlier term."""
+        self.adopt_term(term)
+        if self.term == term and self._journal.getVotedForNodeId() is None:
+            self._SyncObj__setCurrentTerm(term, self._config.node_id)
+
     def step_down(self, deadline: float) -> None:
         """Stop leading in this term. Start no election before `deadline`."""
         self._SyncObj__setState(_FOLLOWER)

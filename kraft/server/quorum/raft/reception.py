@@ -8,6 +8,7 @@ from kraft.server.quorum.links import RaftMessage
 from kraft.server.quorum.raft import guard
 from kraft.server.quorum.raft.elections import Elections
 from kraft.server.quorum.raft.guarded import GuardedTransport
+from kraft.server.quorum.raft.newcomer import Newcomer
 from kraft.server.quorum.raft.raft import Raft
 from kraft.server.quorum.status import Counters
 from kraft.server.quorum.storage.compaction import RaftLogCompaction
@@ -36,6 +37,7 @@ class Reception:
         journal: Journal,
         transport: GuardedTransport,
         elections: Elections,
+        newcomer: Newcomer,
         compaction: RaftLogCompaction,
         counters: Counters,
     ) -> None:
@@ -44,6 +46,7 @@ class Reception:
         self._journal = journal
         self._transport = transport
         self._elections = elections
+        self._newcomer = newcomer
         self._compaction = compaction
         self._counters = counters
         self._acknowledged: dict[int, int] = {}
@@ -55,7 +58,7 @@ class Reception:
         self._handlers: dict[str, Handler] = {
             "append_entries": self._append_entries,
             "next_node_idx": self._reply,
-            "request_vote": self._pass_on,
+            "request_vote": self._vote_request,
             "response_vote": self._vote,
             "timeout_now": self._pass_on,
             "pre_vote": self._pre_vote,
@@ -184,6 +187,11 @@ class Reception:
         return self._caught_up.get(peer)
 
     # Elections.
+
+    def _vote_request(self, incoming: Incoming) -> bool:
+        if self._newcomer.may_vote_for(incoming.message):
+            self._pass_on(incoming)
+        return True
 
     def _vote(self, incoming: Incoming) -> bool:
         peer = incoming.peer
