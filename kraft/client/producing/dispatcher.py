@@ -50,6 +50,8 @@ class Lane(Protocol):
     def has_new_leader(self) -> bool: ...
     @property
     def doubts_leader(self) -> bool: ...
+    @property
+    def is_gone(self) -> bool: ...
     def hurry(self) -> None: ...
     def prepare(self, now: float) -> bool: ...
     def identify(self, identity: Producer, now: float) -> None: ...
@@ -306,7 +308,10 @@ class Dispatcher[L: Lane]:
         now = clock()
         pauses = defaultdict(list)
         for lane in held.lanes:
-            if now >= lane.deadline:
+            if lane.is_gone:
+                reason = f"{lane.topic} was recreated without partition {lane.partition}"
+                lane.give_up(KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, reason))
+            elif now >= lane.deadline:
                 lane.time_out()
             elif cause is not None or cluster.known_leader(lane.topic, lane.partition) is None:
                 pauses[lane.pause_for_leader(cause or ErrorCode.LEADER_NOT_AVAILABLE, now)].append(lane)

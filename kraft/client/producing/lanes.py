@@ -78,6 +78,8 @@ class Lane:
         self._window = 1
         self._epoch_bumps = 0
         self._replacements = context.cluster.replacements
+        self._seen_topic = context.cluster.topics.get(topic)
+        """The topic's metadata when the lane began, or last had a leader."""
         self._leader: Leader | None = None
         self._failed_leader: Leader | None = None
         self._refusal: tuple[KafkaError, ProduceResult] | None = None
@@ -238,6 +240,14 @@ class Lane:
         """Whether the metadata name no leader, or the leader that has failed."""
         return self._context.cluster.known_leader(self.topic, self.partition) in (None, self._failed_leader)
 
+    @property
+    def is_gone(self) -> bool:
+        """Whether the topic was recreated without this partition. Under the same id, a broker may lag."""
+        known = self._context.cluster.topics.get(self.topic)
+        if known is None or self._seen_topic is None:
+            return False
+        return known.topic_id != self._seen_topic.topic_id and self.partition >= len(known.partitions)
+
     def prepare(self, now: float) -> bool:
         """Get ready for a first request. False means that the lane needs `identify`, or has failed."""
         context = self._context
@@ -276,7 +286,10 @@ class Lane:
 
     def choose_leader(self) -> Leader | None:
         """The leader for the next requests, from the cached metadata."""
-        self._leader = self._context.cluster.known_leader(self.topic, self.partition)
+        cluster = self._context.cluster
+        self._leader = cluster.known_leader(self.topic, self.partition)
+        if self._leader is not None:
+            self._seen_topic = cluster.topics[self.topic]
         return self._leader
 
     def next_batch(self) -> bytes | None:
@@ -313,6 +326,8 @@ class Lane:
             elif (code := ErrorCode.of(result.error_code)).retriable:
                 if code is ErrorCode.KAFKA_STORAGE_ERROR:
                     self._storage_refusal = now, result.error_message or code.name
+                elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:  # no log has taken the batch
+                    self._sealed[0].attempts -= 1
                 return code
             else:
                 self._note_refusal(code, result)

@@ -164,6 +164,21 @@ async def test_a_recreated_topic_takes_records(k: kraft.Client, bootstrap: str, 
     assert (record.partition, record.offset, record.value) == (0, 0, b"new")
 
 
+async def test_a_record_fails_if_its_topic_was_recreated_without_its_partition(
+    k: kraft.Client, bootstrap: str, name: str
+) -> None:
+    topic = k.topic(name)
+    await topic.create(partitions=2)
+    await topic.send(b"old", partition=1)
+    async with kraft.connect(bootstrap) as other:
+        await other.topic(name).delete()
+        await until(other.topics, lambda topics: name not in topics)
+        await other.topic(name).create(partitions=1)
+    with pytest.raises(kraft.UnknownTopicError, match="recreated without partition 1"):
+        await topic.send(b"new", partition=1)
+    assert (await topic.send(b"new", key="k")).partition == 0
+
+
 async def test_send_many_stops_at_a_wrong_value(k: kraft.Client, name: str) -> None:
     topic = k.topic(name)
     await topic.create()
