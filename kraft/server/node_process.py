@@ -30,7 +30,7 @@ from kraft.system import loops
 from kraft.system.huge_pages import move_heap_to_huge_pages
 from kraft.system.signals import stop_signals
 from logstore.disk.cgroups import memory_limit
-from logstore.disk.memory_share import share_limit
+from logstore.disk.memory_share import memory_share, share_limit
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.invariants import ViolatedInvariantError, watching_invariants
 
@@ -92,6 +92,8 @@ def _run_process(config: NodeConfig, further: FurtherProcesses | None = None) ->
     if config.ignored:
         events.info("config.without_effect", keys=",".join(config.ignored))
     logging.getLogger(ROOT_LOGGER).setLevel(LEVELS[str(config.settings["logging.level"])])
+    if (share := memory_share()) is not None:
+        events.info("node.memory_limit", bytes=share)
 
     def ready(addresses: NodeAddresses) -> None:
         kafka = addresses.kafka or ("-", "")

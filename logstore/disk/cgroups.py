@@ -1,7 +1,8 @@
 """Reads the limits that Linux's control groups, of version 1 or 2, put on this process.
 
 A group's limits also bind the groups below it, so each function looks at all ancestors that are visible. In
-a container, the top of the hierarchy is usually the container's own group. Source: cgroups(7).
+a container, the top of the hierarchy is usually the container's own group. Only version 1 also tells the
+memory limit of the hidden ancestors. Source: cgroups(7).
 """
 
 import contextlib
@@ -25,7 +26,10 @@ def memory_limits(root: str = "") -> Iterator[MemoryLimit]:
     """The limit of each group above this process that has one."""
     for folder, is_version_1 in _groups("memory", root):
         names = ["limit_in_bytes"] if is_version_1 else ["max", "high"]
-        texts = (system_text(f"{folder}/memory.{name}").strip() for name in names)
+        texts = [system_text(f"{folder}/memory.{name}").strip() for name in names]
+        if is_version_1:
+            status = system_text(f"{folder}/memory.stat")
+            texts += re.findall(r"(?m)^hierarchical_memory_limit (\d+)$", status)
         size = min((int(text) for text in texts if text.isdecimal()), default=_NO_LIMIT)
         if size < _NO_LIMIT:
             yield MemoryLimit(size, folder, is_version_1)

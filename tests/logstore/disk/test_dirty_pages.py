@@ -23,6 +23,7 @@ V2 = "anon 900\nkernel 100\nkernel_stack 50\nfile_dirty 30\nfile_writeback 10\n"
         ("0::/", {"memory.max": "3000\n", "memory.high": "max\n", "memory.stat": V2}, True),
         ("0::/a/b", {"a/b/memory.max": "max\n", "a/memory.high": "3000\n", "a/memory.stat": V2}, True),
         ("4:memory:/hidden", {"memory/memory.limit_in_bytes": "3000\n", "memory/memory.stat": V1}, True),
+        ("4:memory:/hidden", {"memory/memory.stat": f"{V1}hierarchical_memory_limit 3000\n"}, True),
         ("4:memory:/", {"memory/memory.limit_in_bytes": f"{2**63 - 4096}\n"}, False),
         ("0::/a", {"a/memory.max": "max\n", "a/memory.stat": V2}, False),
     ],
