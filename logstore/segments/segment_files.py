@@ -86,12 +86,6 @@ class FileSync:
             yield from descriptor.file.write_back()
         descriptor.file.sync()
 
-    def write_back_steps(self) -> Iterator[None]:
-        """Write a large file to the disk without a sync, and yield at each progress. Raises StorageError."""
-        descriptor = self._opened()
-        if descriptor is not None and isinstance(descriptor.file, LocalFile):
-            yield from descriptor.file.write_back()
-
     def sync(self) -> None:
         """See `Syncable`; raises StorageError."""
         for _ in self.steps():

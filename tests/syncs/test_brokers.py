@@ -65,22 +65,22 @@ def test_a_topic_that_is_flushed_behind_its_acknowledgements():
     assert offsets_after_start(cluster) == (0, 4)
 
 
-@pytest.mark.parametrize("logs_for_volume_sync", [1, 1000])
 @forked
-def test_the_periodic_round(logs_for_volume_sync):
-    with replaced([(log_syncs, "LOGS_FOR_VOLUME_SYNC", logs_for_volume_sync)]):
-        cluster = with_two_records(NO_ROUND | {ROUND: "1000"})
-        cluster.world.run_for(2.5)
+def test_the_periodic_round():
+    cluster = with_two_records(NO_ROUND | {ROUND: "1000"})
+    cluster.world.run_for(2.5)
     assert (read_offsets(lose_power(cluster), LOG_DIR, RECOVERY_POINTS) or {}).get(("people", 0)) == 2
     assert offsets_after_start(cluster) == (0, 2)
 
 
+@pytest.mark.parametrize("logs_for_volume_sync", [1, 1000])
 @forked
-def test_a_clean_stop():
+def test_a_clean_stop(logs_for_volume_sync):
     cluster = with_two_records(NO_ROUND)
     left = []
-    cluster.machines[cluster.brokers[0]].process.leave(lambda: left.append(True))
-    cluster.world.until("the broker does not stop", lambda: left)
+    with replaced([(log_syncs, "LOGS_FOR_VOLUME_SYNC", logs_for_volume_sync)]):
+        cluster.machines[cluster.brokers[0]].process.leave(lambda: left.append(True))
+        cluster.world.until("the broker does not stop", lambda: left)
     storage = lose_power(cluster)
     assert "people-0" in read_closed_logs(storage, LOG_DIR, clean_shutdown_epoch(storage, LOG_DIR))
     assert offsets_after_start(cluster) == (0, 2)

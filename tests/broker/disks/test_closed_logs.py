@@ -10,7 +10,7 @@ from kafkawire.records import build_batch
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.closed_logs import CLOSED_LOGS, read_closed_logs
 from kraft.server.broker.disks.log_directories import LogDirectories
-from kraft.server.broker.disks.log_syncs import LOGS_FOR_VOLUME_SYNC, LogSyncs
+from kraft.server.broker.disks.log_syncs import LOGS_FOR_VOLUME_SYNC, LOGS_PER_ROUND_THREAD, LogSyncs
 from kraft.server.broker.disks.stalls import StallDetector
 from logstore.checkpoints import LOG_STARTS, RECOVERY_POINTS, clear_clean_shutdown, mark_clean_shutdown
 from logstore.config import LogConfig
@@ -160,8 +160,15 @@ async def test_many_logs_share_one_sync_and_untouched_logs_need_none() -> None:
 async def test_only_many_logs_are_worth_a_sync_of_the_volume(count: int, volume_syncs: int) -> None:
     storage = Watched()
     broker = Broker(storage, count).write()
-    await broker.syncs().sync_many(broker)
+    await broker.syncs().sync_for_stop()
     assert ({each.log.recovery_point for each in broker}, storage.volume_syncs) == ({1}, volume_syncs)
+
+
+async def test_a_serving_broker_syncs_only_its_own_files() -> None:
+    storage = Watched()
+    broker = Broker(storage, LOGS_PER_ROUND_THREAD + 1).write()
+    await broker.syncs().sync_many(broker)
+    assert ({replica.log.recovery_point for replica in broker}, storage.volume_syncs) == ({1}, 0)
 
 
 @pytest.mark.parametrize("covers", [None, lambda file: file.path != SEGMENT], ids=["no such call", "a link"])
@@ -169,7 +176,7 @@ async def test_the_files_that_a_sync_of_the_volume_has_missed_are_synced(covers:
     storage = unlucky_disk(ROOT)
     storage.sync_volume = lambda _directory: covers
     broker = Broker(storage, LOGS_FOR_VOLUME_SYNC).write()
-    await broker.syncs().sync_many(broker)
+    await broker.syncs().sync_for_stop()
     lose_power(storage, keeps_names=True)
     assert len(read_whole(storage, SEGMENT)) == broker[0].log.size
 

@@ -2,17 +2,22 @@
 
 Logs whose acknowledgements wait for a sync have their own lane in each log directory, and never queue behind
 background syncs or another disk. That lane runs several syncs at a time, and the background lane one.
-After a failed sync the page cache cannot be trusted, so the log directory goes offline until a
-restart (Rebello et al., ATC'20).
+The periodic round has threads of its own. Only a stop syncs a whole volume, which also waits for the bytes of
+other programs.
+
+After a failed sync the page cache cannot be trusted, so the log directory goes offline until a restart
+(Rebello et al., ATC'20).
 
 The kernel reports a failed write once. A write-back, or the sync within a queued change, may take that report
 from a sync of the same log. So a sync counts only after those have succeeded.
 """
 
 import asyncio
+import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
+from itertools import batched
 from typing import Any, NamedTuple
 
 from kraft.process.clock import Clock
@@ -26,7 +31,6 @@ from kraft.server.stepping.log_waits import until_ready
 from kraft.system.shielding import shielded
 from logstore.busy import Busy
 from logstore.disk.dirty_pages import DirtyPages
-from logstore.disk.files import LOG
 from logstore.disk.storage import StorageError, Syncable
 from logstore.segments.segment_files import FileSync
 from replication.fetches.fetcher import ReplicaFetcher
@@ -40,9 +44,11 @@ LOGS_PER_AWAITED_SYNC = 8
 AWAITED_SYNCS_AT_ONCE = 16
 """The threads that sync such logs in one log directory."""
 LOGS_FOR_VOLUME_SYNC = 64
-"""From this many unsynced logs in a directory on, one sync of the whole volume serves them together."""
-LOGS_PER_VOLUME_SYNC = 512
-"""The most logs that share such a sync while the broker serves clients."""
+"""From this many unsynced logs in a directory on, a stop syncs the whole volume."""
+ROUND_THREADS = 8
+"""The most threads of the periodic round in one log directory."""
+LOGS_PER_ROUND_THREAD = 200
+"""Logs for which the round takes a further thread. A few large logs would only slow each other down."""
 WRITE_BACK_STEP = 2 << 20
 """Bytes after which a write-back shows its progress, so that a slow disk does not seem to hang."""
 
@@ -115,26 +121,27 @@ class LogSyncs:
             for first in range(0, len(logs), lane.logs_per_sync):
                 await self.sync_in_lane(lane, logs[first : first + lane.logs_per_sync])
 
-    async def sync_in_lane(
-        self, lane: SyncLane, logs: Sequence[LocalReplica], volume: str | None = None
-    ) -> None:
+    async def sync_in_lane(self, lane: SyncLane, logs: Sequence[LocalReplica]) -> None:
         """Sync a few logs together, once the lane has room. Raises StorageError."""
         if lane not in self._lanes:
             self._lanes[lane] = asyncio.Semaphore(lane.width)
         async with self._lanes[lane]:
-            await self._sync_by_directory(logs, volume)
+            await self._sync_by_directory(logs)
 
     async def sync_many(self, partitions: Iterable[LocalReplica]) -> None:
-        """As `sync`. Many logs that no acknowledgement waits for share the syncs of their volume."""
-        by_lane: dict[SyncLane, list[LocalReplica]] = defaultdict(list)
+        """As `sync`, for the periodic round, which takes no room in a lane. Raises its errors in a group."""
+        by_directory: dict[str, list[LocalReplica]] = defaultdict(list)
         for replica in partitions:
-            by_lane[lane_of(replica)].append(replica)
-        for lane, logs in by_lane.items():
-            if lane.is_awaited or len(logs) < LOGS_FOR_VOLUME_SYNC:
-                await self.sync(logs)
-                continue
-            for first in range(0, len(logs), LOGS_PER_VOLUME_SYNC):
-                await self.sync_in_lane(lane, logs[first : first + LOGS_PER_VOLUME_SYNC], volume=lane.path)
+            by_directory[parent_of(replica.log.directory)].append(replica)
+        async with asyncio.TaskGroup() as group:
+            for logs in by_directory.values():
+                shares = _shares_of_round(logs)
+                for _ in range(min(ROUND_THREADS, math.ceil(len(logs) / LOGS_PER_ROUND_THREAD))):
+                    group.create_task(self._sync_in_turn(shares))
+
+    async def _sync_in_turn(self, shares: Iterator[Sequence[LocalReplica]]) -> None:
+        for logs in shares:
+            await self._sync_by_directory(logs)
 
     async def sync_for_stop(self) -> None:
         """Sync every changed log, and leave none busy. No other sync may run. Raises StorageError."""
@@ -230,10 +237,12 @@ class LogSyncs:
             self._directories.placement.take_unsynced_directories(replica.log for replica in ends) + log_files
         )
         path = parent_of(next(iter(ends)).log.directory)
-        work = self._stalls.begin(path)
-        sync_all = partial(self._sync_timed, path) if volume is None else partial(self._sync_volume, volume)
-        syncing = in_disk_thread(partial(sync_all, files, work), counts_progress=True)
-        syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
+        if volume is None:
+            work = self._stalls.begin(path)
+            syncing = in_disk_thread(partial(self._sync_timed, path, files, work), counts_progress=True)
+            syncing.add_done_callback(lambda _: self._stalls.end(work))  # a write-back shows its own progress
+        else:  # other programs decide its size, so it never counts as a stall
+            syncing = in_disk_thread(partial(self._sync_volume, volume, files), counts_progress=True)
         self._in_flight[syncing] = _RunningSync(frozenset(ends), asyncio.Event())
         try:
             await self._await_sync(syncing)
@@ -255,15 +264,11 @@ class LogSyncs:
         _sync_all(files, work)
         self._sync_seconds[path] = (self._clock.monotonic() - began) / len(files)
 
-    def _sync_volume(self, path: str, files: Sequence[Syncable], work: DiskWork) -> None:
+    def _sync_volume(self, path: str, files: Sequence[Syncable]) -> None:
         """Sync the files one by one only if the volume's sync has missed any. Runs in a thread."""
-        for file in files:
-            if isinstance(file, FileSync) and file.path.endswith(LOG):  # a long sync would look like a stall
-                for _ in file.write_back_steps():
-                    work.progressed()
         covers = self._directories.sync_volume(path)
         if covers is None or not all(file.is_covered(covers) for file in files if isinstance(file, FileSync)):
-            _sync_all(files, work)
+            _sync_all(files, DiskWork())
 
     async def _await_sync(self, syncing: asyncio.Future[Any]) -> None:
         """Wait for a sync, even when cancelled.
@@ -281,6 +286,14 @@ class LogSyncs:
     def _exists(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
+
+
+def _shares_of_round(logs: Sequence[LocalReplica]) -> Iterator[Sequence[LocalReplica]]:
+    """The logs that a thread syncs in a row. No acknowledgement is to wait for the sync of another log."""
+    awaited = [replica for replica in logs if replica.awaits_syncs]
+    others = [replica for replica in logs if not replica.awaits_syncs]
+    yield from batched(awaited, 1, strict=False)
+    yield from batched(others, LOGS_PER_AWAITED_SYNC, strict=False)
 
 
 def _sync_all(files: Iterable[Syncable], work: DiskWork) -> None:
