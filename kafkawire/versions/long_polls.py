@@ -6,7 +6,7 @@ _FIRST_VERSION: Final = 11
 
 
 def may_shorten_wait(version: int) -> bool:
-    """Whether a fetch of this version may end empty before `max_wait_ms`, without a request behind it.
+    """Whether a fetch of this version may end empty before `max_wait_ms`, for whatever reason.
 
     The protocol allows that in every version. But older clients may count on the whole wait: kafka-go's
     `Conn.ReadMessage` sends version 10, and returns an empty response as an empty message without an error.

@@ -83,6 +83,19 @@ def test_a_poll_that_collects_bytes_goes_on(connect: Any, topic: str, batch: Bat
     assert wire.fetched(poll).results[0].records.size == 2 * len(record)
 
 
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_a_poll_of_an_old_version_goes_on(connect: Any, topic: str, batch: Batch, has_joined: bool) -> None:
+    wire = connect()
+    writer = connect()
+    for reader in (connect(), wire) if has_joined else (wire,):
+        poll = reader.send_fetch([(topic, 0, 0)], max_wait_ms=LONG, version=10)
+        let_the_broker_read(writer)
+    wire.request(ApiKey.API_VERSIONS, 1)
+    let_the_broker_read(writer)
+    writer.produce(topic, batch(b"x"))
+    assert wire.fetched(poll, 10).results[0].records.size == len(batch(b"x"))
+
+
 @pytest.mark.parametrize("hurried", range(3))
 def test_equal_polls_go_on_when_one_ends(connect: Any, topic: str, batch: Batch, hurried: int) -> None:
     writer = connect()

@@ -30,7 +30,6 @@ from kafkawire.headers import RequestHeader
 from kafkawire.messages import LONG_REQUEST
 from kafkawire.steps import Steps
 from kafkawire.versions.follower_reads import knows_storage_errors, may_fetch_from_follower
-from kafkawire.versions.long_polls import may_shorten_wait
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.client_reads import ClientReads, EarlyVersionReads, RackAwareReads
 from kraft.server.broker.handlers.records.fetch_coalescing import (
@@ -50,7 +49,7 @@ from kraft.server.broker.handlers.records.fetch_sessions import (
     FetchSessionCache,
     by_partition,
 )
-from kraft.server.broker.handlers.records.fetched import FetchResults, collects_bytes
+from kraft.server.broker.handlers.records.fetched import FetchResults, may_end_early
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads, ReplicaRefusals
 from kraft.server.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
 from kraft.server.broker.handlers.records.quiet_partitions import WantedPartitions
@@ -197,8 +196,7 @@ class FetchHandler:
         wait = fetch.max_wait_ms / 1000
         if wait <= self._idle_limit:
             return wait
-        is_limited = not collects_bytes(fetch) and may_shorten_wait(version)
-        return self._idle_limit if is_limited else min(wait, MAX_TIMEOUT)
+        return self._idle_limit if may_end_early(version, fetch) else min(wait, MAX_TIMEOUT)
 
     def _is_far(self, fetch: FetchRequest) -> bool:
         """Whether a follower in the client's rack may serve the client."""
@@ -432,8 +430,8 @@ class _DelayedFetch:
     def _defer(self, slot: ResponseSlot) -> None:
         self._slot = slot
         slot.on_lost += (self._leave,)
-        may_end_early = self._handler.has_short_waits and not collects_bytes(self._fetch)
-        slot.end_poll = self._end_wait if may_end_early else None
+        gives_way = self._handler.has_short_waits and may_end_early(self._header.api_version, self._fetch)
+        slot.end_poll = self._end_wait if gives_way else None
         self._began = self._loop.time()
         quiet = self._session.quiet
         if quiet is not None and quiet.fetching is self.fetched.wanted:

@@ -22,7 +22,7 @@ from kafkawire.frequent.fetch_response import readdress
 from kraft.server.broker.context import BrokerContext
 from kraft.server.broker.handlers.records.fetch_lingers import Linger, Lingers
 from kraft.server.broker.handlers.records.fetch_sessions import SESSIONLESS, FetchSession
-from kraft.server.broker.handlers.records.fetched import FetchResults, collects_bytes
+from kraft.server.broker.handlers.records.fetched import FetchResults, may_end_early
 from kraft.server.broker.handlers.records.guarded_reads import refusal
 from kraft.server.broker.network.connection import ClientConnection
 from kraft.server.broker.network.dispatch import Request, close_after
@@ -126,7 +126,7 @@ class FetchCoalescer:
             return False
         slot = connection.defer(hold=True)
         slot.on_lost += (partial(coalesced.joined.pop, connection, None),)
-        if self._has_short_waits and not collects_bytes(fetch):
+        if self._has_short_waits and may_end_early(request.header.api_version, fetch):
             slot.end_poll = partial(self._end_wait, coalesced, connection)
         deadline = asyncio.get_running_loop().time() + max_wait
         asker = Request(connection, request.header, NO_BODY)

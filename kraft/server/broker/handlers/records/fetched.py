@@ -10,6 +10,7 @@ from typing import Final
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.steps import Steps
+from kafkawire.versions.long_polls import may_shorten_wait
 from kraft.server.broker.handlers.records.client_reads import ClientReads
 from kraft.server.broker.handlers.records.guarded_reads import GuardedReads
 from kraft.server.stepping.budgets import FETCHED_PARTITIONS_PER_STEP
@@ -32,9 +33,9 @@ def is_urgent(result: FetchResult) -> bool:
     return result.error_code != 0 or result.preferred_read_replica >= 0 or result.diverging_epoch is not None
 
 
-def collects_bytes(fetch: FetchRequest) -> bool:
-    """Whether the client has asked to hold records back. The broker never shortens such a wait."""
-    return fetch.min_bytes > 1
+def may_end_early(version: int, fetch: FetchRequest) -> bool:
+    """Whether the broker may shorten the wait. A client with `min_bytes` has asked to hold records back."""
+    return fetch.min_bytes <= 1 and may_shorten_wait(version)
 
 
 def _records(result: FetchResult) -> LogSlice:
