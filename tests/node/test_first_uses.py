@@ -12,6 +12,7 @@ from kraft.launch.local_cluster import HOST, plan_cluster
 from tests.node.protocol.conftest import Wire
 from tests.node.shares.share_members import Member, Queue
 from tests.own_nodes import OwnNodes
+from tests.waiting import eventually
 
 
 async def run_check(folder: Path, settings: dict[str, str], check: Callable[[Wire, Wire], None]) -> None:
@@ -40,7 +41,7 @@ def check_kafkas_waits(wire: Wire, other: Wire) -> None:
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     ]
-    assert use_everything(wire) == [ErrorCode.NONE] * 4
+    eventually(lambda: use_everything(wire) == [ErrorCode.NONE] * 4)
     poll = wire.send_fetch([("orders", 0, 0)], max_wait_ms=600_000)
     wire.request(ApiKey.API_VERSIONS, 1)
     for _ in range(20):  # gives the broker time to read both requests
@@ -53,7 +54,7 @@ async def test_first_uses_succeed(tmp_path: Path) -> None:
     await run_check(tmp_path, {"auto.create.topics.describe.enable": "true"}, check_short_waits)
 
 
-async def test_without_short_waits_first_uses_fail_once_and_polls_last(tmp_path: Path) -> None:
+async def test_without_short_waits_first_uses_fail_and_polls_last(tmp_path: Path) -> None:
     await run_check(tmp_path, {"short.waits.enable": "false"}, check_kafkas_waits)
 
 

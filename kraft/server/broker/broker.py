@@ -35,6 +35,7 @@ from kraft.server.broker.cluster.registration import (
     online_ids,
     registration,
 )
+from kraft.server.broker.cluster.short_waits import ShortWaits
 from kraft.server.broker.cluster.size_reports import report_sizes
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.context import BrokerContext
@@ -310,6 +311,7 @@ class _Coordination(msgspec.Struct, frozen=True):
     growth: InternalTopicGrowth
     internal_topics: InternalTopics
     propagation: Propagation
+    short_waits: ShortWaits
     lease: CoordinatorLease
 
 
@@ -336,9 +338,10 @@ def _coordination(
         is_date_held=lambda: expiry.is_held or has_restored_offsets(),
         on_pending_states=on_pending_states,
     )
-    producer_ids = ProducerIds(node_id, base.controller)
+    short_waits = ShortWaits(is_enabled=base.configuration.has_short_waits)
+    producer_ids = ProducerIds(node_id, base.controller, short_waits)
     propagation = Propagation(base)
-    topics = InternalTopics(base.configuration, base.metadata, base.controller, propagation)
+    topics = InternalTopics(base.configuration, base.metadata, base.controller, propagation, short_waits)
     context = TransactionContext(
         node_id=node_id,
         configuration=base.configuration,
@@ -362,6 +365,7 @@ def _coordination(
         growth=growth,
         internal_topics=topics,
         propagation=propagation,
+        short_waits=short_waits,
         lease=lease,
     )
 
@@ -430,6 +434,7 @@ def _context(
         durable_starts=DurableStarts(base, maintenance.durability),
         stalls=base.stalls,
         propagation=coordination.propagation,
+        short_waits=coordination.short_waits,
         suspected_leaders=SuspectedLeaders(base.broker_links, base.metadata),
         internal_topics=coordination.internal_topics,
         groups=coordination.groups,

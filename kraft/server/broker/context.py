@@ -8,6 +8,7 @@ from kraft.process.clock import Clock
 from kraft.server.broker.access.rights import ClientRights
 from kraft.server.broker.bucket.bucket import Bucket
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.cluster.short_waits import ShortWaits
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.coordination.internal_topics import InternalTopics
 from kraft.server.broker.disks.durable_starts import DurableStarts
@@ -57,6 +58,7 @@ class BrokerContext(AdminContext, frozen=True):
     stalls: StallDetector
     suspected_leaders: SuspectedLeaders
     propagation: Propagation
+    short_waits: ShortWaits
     internal_topics: InternalTopics
     groups: GroupCoordinator
     shares: Shares

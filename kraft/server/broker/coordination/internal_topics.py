@@ -6,6 +6,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.cluster.short_waits import ShortWaits
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.metadata.propagation import Propagation
@@ -58,11 +59,13 @@ class InternalTopics:
         metadata: MetadataCache,
         controller: ControllerClient,
         propagation: Propagation,
+        short_waits: ShortWaits,
     ) -> None:
         self._configuration = configuration
         self._metadata = metadata
         self._controller = controller
         self._propagation = propagation
+        self._short_waits = short_waits
         self._creating: dict[str, asyncio.Task[None]] = {}
 
     def exists(self, name: str) -> bool:
@@ -71,8 +74,15 @@ class InternalTopics:
 
     async def ensure(self, name: str) -> None:
         """Create the topic unless it exists. Raises COORDINATOR_NOT_AVAILABLE, UNSUPPORTED_VERSION."""
-        if self.exists(name):
-            return
+        if not self.exists(name):
+            await shielded(self._creation(name))  # cancelling the first caller must not cancel the creation
+
+    async def ensure_for_client(self, name: str) -> None:
+        """As `ensure`, for a request that may wait only briefly. The creation goes on after an error."""
+        if not self.exists(name) and not await self._short_waits.ends_soon(self._creation(name)):
+            raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{name} is being created")
+
+    def _creation(self, name: str) -> asyncio.Task[None]:
         if name == SHARE_GROUP_STATE:
             require(self._metadata.image, Level.QUEUES, name)
         elif name == SCHEMAS:
@@ -82,8 +92,8 @@ class InternalTopics:
             task = asyncio.ensure_future(self._create(name))
             self._creating[name] = task
             task.add_done_callback(lambda _: self._creating.pop(name, None))
-        # Cancelling the first caller must not cancel the creation.
-        await shielded(task)
+            self._short_waits.watch(task)
+        return task
 
     async def _create(self, name: str) -> None:
         command = CreateTopics((self._topic(name),), internal=True)

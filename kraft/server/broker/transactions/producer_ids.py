@@ -2,8 +2,9 @@
 
 import asyncio
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.server.broker.cluster.controller_client import ControllerClient
+from kraft.server.broker.cluster.short_waits import ShortWaits
 from metadata.controller.commands.all_commands import AllocateProducerIds, AllocateProducerIdsReply
 
 ALLOCATION_TIMEOUT = 10.0
@@ -13,10 +14,12 @@ _RETRY_BACKOFF = 0.05
 class ProducerIds:
     """Hands out each id once. Concurrent callers share one request for a block."""
 
-    def __init__(self, broker_id: int, controller: ControllerClient) -> None:
+    def __init__(self, broker_id: int, controller: ControllerClient, short_waits: ShortWaits) -> None:
         self._broker_id = broker_id
         self._controller = controller
+        self._short_waits = short_waits
         self._free = iter(range(0))
+        self._next_block: asyncio.Task[None] | None = None
         self._refilling = asyncio.Lock()
 
     def take(self) -> int | None:
@@ -24,13 +27,18 @@ class ProducerIds:
         return next(self._free, None)
 
     async def next(self) -> int:
-        """An id, from a new block if need be; raises KafkaError when no controller answers."""
+        """An id, from a new block if need be. Raises KafkaError if that block does not arrive soon."""
+        while (producer_id := self.take()) is None:
+            if self._next_block is None or self._next_block.done():
+                self._next_block = asyncio.create_task(self._ask_for_block())
+                self._short_waits.watch(self._next_block)
+            if not await self._short_waits.ends_soon(self._next_block):
+                raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "no producer id is allocated yet")
+        return producer_id
+
+    async def _ask_for_block(self) -> None:
         async with self._refilling:
-            producer_id = self.take()
-            if producer_id is not None:
-                return producer_id
             await self._refill(-1)
-            return next(self._free)
 
     async def allocate_above(self, highest: int, next_producer_id: int) -> None:
         """Ensure that all future ids exceed `highest`, an id in a local log.

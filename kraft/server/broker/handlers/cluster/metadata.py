@@ -139,7 +139,7 @@ class MetadataHandler:
         """Create internal topics with their own settings, even if an ordinary client asks first."""
         for name in names:
             with suppress(KafkaError):  # the client asks again
-                await self._context.internal_topics.ensure(name)
+                await self._context.internal_topics.ensure_for_client(name)
 
     async def _create(self, request: Request, names: Sequence[str]) -> dict[str, ErrorCode]:
         """Create topics in chunks, and return the refusals. Late and throttled topics are asked again."""
@@ -147,16 +147,20 @@ class MetadataHandler:
         wanted: list[str] = []
         existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
         quota = self._context.quotas.mutation_quota(request)
+        short_waits = self._context.short_waits
         deadline = self._context.clock.monotonic() + CREATION_TIMEOUT
         for first in range(0, len(names), TOPICS_PER_COMMAND):
             topics = tuple(self._new_topic(name) for name in names[first : first + TOPICS_PER_COMMAND])
             left = deadline - self._context.clock.monotonic()
             if left <= 0:
                 break
+            command = CreateTopics(topics, quota=quota)
             try:
-                reply = await self._context.controller.call(CreateTopics(topics, quota=quota), left)
+                reply = await self._context.controller.call(command, min(left, short_waits.call_timeout))
             except KafkaError:
+                short_waits.is_controller_silent = True
                 break
+            short_waits.is_controller_silent = False
             assert isinstance(reply, CreateTopicsReply)
             for topic in reply.topics:
                 if topic.error_code in existing:

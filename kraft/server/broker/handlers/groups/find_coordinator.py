@@ -1,7 +1,7 @@
 """FindCoordinator (key 10): the coordinator of a group or a transactional id. Versions 0-6.
 
 The coordinator is the leader of the key's partition in an internal topic. The first request creates the
-topic, and waits for its leaders. Kafka refuses that request, and so does a broker without short waits.
+topic, and waits briefly for it. Kafka refuses that request, and so does a broker without short waits.
 """
 
 from typing import Final
@@ -48,11 +48,9 @@ class FindCoordinatorHandler:
 
     async def _create(self, request: Request, topic: str, keys: list[str]) -> FindCoordinatorResponse:
         try:
-            await self._context.internal_topics.ensure(topic)
+            await self._context.internal_topics.ensure_for_client(topic)
         except KafkaError as error:
             return self._fail_all(keys, error.code, error.message)
-        if not self._context.configuration.has_short_waits:
-            return self._fail_all(keys, ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{topic} is being created")
         return await self._context.turns.finish(self._response(request, topic, keys), request.connection)
 
     def _leaders_elsewhere(self, topic: str, keys: list[str]) -> set[int]:

@@ -29,7 +29,7 @@ class AddOffsetsToTxnHandler:
         if not message.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
         # The client may not have looked up the group's coordinator yet, which would create the topic.
-        await self._context.internal_topics.ensure(CONSUMER_OFFSETS)
+        await self._context.internal_topics.ensure_for_client(CONSUMER_OFFSETS)
         index = self._context.groups.partition_of(message.group_id)
         if index < 0:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)

@@ -47,8 +47,6 @@ class InitProducerIdHandler:
             producer_id = await self._producer_ids.next()
         except KafkaError as error:
             return self._response(_NO_PRODUCER, _retriable(error.code))
-        if not self._context.configuration.has_short_waits:  # Kafka's answer while it asks for a block
-            return self._response(_NO_PRODUCER, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         return self._response(TransactionOwner(producer_id, 0), ErrorCode.NONE)
 
     async def _transactional(self, request: Request, command: InitProducer) -> InitProducerIdResponse:
