@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from chaos.cluster.faults import Faults
-from chaos.cluster.machines.nodes import LOG_DIR, Machine
+from chaos.cluster.machines.nodes import QUORUM_DIR, Machine
 from chaos.quorum.empty_disks import can_spare_disk
 from chaos.simulation.disk import DiskConditions, SimulatedDisk
 from kafkawire.aliases import PartitionName
@@ -220,7 +220,7 @@ class NodeFaults(Faults):
             for machine in self._machines.values()
             if machine.is_controller and machine not in node
         ]
-        if len(node) == 1 or self._rng.random() < 0.25 or not can_spare_disk(others, LOG_DIR):
+        if len(node) == 1 or self._rng.random() < 0.25 or not can_spare_disk(others, QUORUM_DIR):
             return node[:1]
         self.exercised["a voter boots with an empty disk"] += 1
         return node

@@ -67,6 +67,7 @@ FIRST_SEEDS = {
     "ignore-diverging-epochs": 1,
     "acknowledge-before-sync": 4,
     "stale-reply-counts": 2,
+    "newcomer-counts-at-once": 3,
     "reply-before-sync": 1,
     "leader-counts-unsynced": 1,
     "old-snapshot-installs": 2,

@@ -63,6 +63,7 @@ KAFKA_PORT = 9092
 LOGIN_PORT = 9094
 """The port of the SASL listener, on a site that has logins."""
 LOG_DIR = "data"
+QUORUM_DIR = f"{LOG_DIR}/__cluster_metadata-0"
 LEAVE_TIMEOUT = 3.0
 LOGINS = SaslConfig({"SASL": ListenerSasl({SCRAM_SHA_256: 0})}, token_key=Secret("the key of the tokens"))
 DIALS = (0.05, 1.0)
@@ -462,7 +463,7 @@ class NodeProcess:
         quorum = QuorumConfig(self.node_id, tuple(voters), **own, **site.quorum)  # type: ignore[arg-type]
         servers = [(host(node_id), NODE_PORT) for node_id in site.controllers]
         entry = EntrySettings(servers, auto_join=self.node_id in site.spares[-1:])
-        setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self, entry)
+        setup = VoterSetup(quorum, voters, QUORUM_DIR, self, entry)
         controller = ControllerConfig.from_settings(site.cluster_id, site.settings)
         controller = replace(controller, name_rules=name_rules(self.storage, LOG_DIR))
         storage = self.storage
