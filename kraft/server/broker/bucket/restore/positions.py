@@ -19,6 +19,7 @@ import msgspec
 
 from coordinator.group.commands import CommitOffsets, NewOffset
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.shell_words import shell_safe
 from kraft.server.backoff import Backoff
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.restore.saved_positions import SavedPositions, saved_positions
@@ -112,10 +113,8 @@ class PositionRestores(Part):
             try:
                 await self._restore(RestoreSource(self._access, urls, catalog), by_source_id)
             except (DamagedObjectError, MissingObjectError) as error:
-                problem = (
-                    f"{error}. Put an intact copy there, or go on without its offsets: "
-                    f"`kraft configs set --cluster {SKIP_DAMAGED}={CONSUMER_OFFSETS}`"
-                )
+                advice = shell_safe(t"`kraft configs set --cluster {SKIP_DAMAGED}={CONSUMER_OFFSETS}`")
+                problem = f"{error}. Put an intact copy there, or go on without its offsets: {advice}"
             except (BucketError, KafkaError) as error:
                 problem = str(error)
         return problem
