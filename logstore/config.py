@@ -36,8 +36,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
     Each field is the topic key of the same name with dots for underscores, except `keeps_manifest`,
-    `keeps_recovery_checkpoint`, `checksums_epochs`, `shares_cleanings`, `keeps_entries` and the brokers'
-    `producer_id_expiration_ms`, `validate_all_records` and `restore_grace_ms`.
+    `keeps_recovery_checkpoint`, `checksums_epochs`, `shares_cleanings`, `keeps_entries`, `renews_side_files`
+    and the brokers' `producer_id_expiration_ms`, `validate_all_records` and `restore_grace_ms`.
     """
 
     segment_bytes: int = 1_073_741_824
@@ -90,6 +90,8 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Whether the cluster's level lets fetches and their replies tell of a log's last cleaning."""
     keeps_entries: bool = False
     """Whether the cluster's level allows entries (see `logstore.segments.entries`)."""
+    renews_side_files: bool = False
+    """Whether the cluster's level allows the segment's size in `.txncrc`."""
 
     @property
     def relies_on_syncs(self) -> bool:

@@ -143,6 +143,7 @@ class LogContent:
         self.durability.unsynced.extend(loaded.unsynced)
         self.durability.torn_from = loaded.torn_from
         loaded.files.keeps_entries = config.keeps_entries
+        loaded.files.renews_side_files = config.renews_side_files
         self.failure: str | None = None
         self.now_ms = now_ms
         """The last wall-clock time that was passed in."""
@@ -303,6 +304,7 @@ class LogContent:
         """Apply a configuration. The end of tiering deletes the remote head (KIP-950)."""
         self.config = config
         self.segments.files.keeps_entries = config.keeps_entries
+        self.segments.files.renews_side_files = config.renews_side_files
         if self.has_remote_head and config.drops_remote_head:
             self.log_start = self.local_start
             self.replace_epochs(self.epochs)

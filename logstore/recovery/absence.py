@@ -6,6 +6,7 @@
 | the end of a closed segment | damage |
 | the last segments, and their entries | a loss that the broker reports |
 | a transaction index, or a segment of which nothing is known | a lost index, which a replay rebuilds |
+| a transaction index and the manifest | an unconfirmed index, which is compared with the markers |
 | the file `<offset>.purged` | a new file with the manifest's offset |
 
 The batches decide whether anything is missing. An outdated manifest therefore costs only a read of a
@@ -95,6 +96,8 @@ class Expected:
         # A swap may have dropped the listed aborts. An unlisted hole may stand for whole segments.
         is_as_listed = is_unchanged or (listed is not None and is_listed and (is_short or listed.is_short))
         lacks_index = listed is not None and is_as_listed and listed.has_aborted and not segment.aborted
+        if is_as_listed and not segment.aborted:
+            segment.aborted.is_unconfirmed = False
         if (lacks_index or (is_short and not is_listed)) and not segment.aborted.is_lost:
             segment.aborted.is_lost = True
             with contextlib.suppress(StorageFullError):

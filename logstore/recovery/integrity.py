@@ -14,7 +14,10 @@ from collections.abc import Callable, Iterable
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, read_header
+from kafkawire.steps import take_while
 from logstore.content import LogContent
+from logstore.recovery.renewal import correct_aborts
+from logstore.segments.abort_check import AbortCheck
 from logstore.segments.damage import Damage, add_damage
 from logstore.segments.indexes import NO_TIMESTAMP
 from logstore.segments.scan import IDENTITY_BYTES, MAX_VERIFIED_BATCHES, extend_run
@@ -47,6 +50,8 @@ class Integrity:
         self._end_when_aged = content.end_offset
         self._suspects = content.segments.files.suspects
         self._with_damage: list[Segment] = []
+        self._retractions = 0
+        """Counts the calls of `verify_again`, which void the findings of a running verification."""
         self.refresh()
 
     def expect_repairs(self) -> None:
@@ -314,6 +319,14 @@ class Integrity:
         self._doubt()
         self.end_freshness()
 
+    def verify_again(self, segment: Segment) -> None:
+        """Forget a segment's damage, whose cause lay in another file, and have the segment verified."""
+        segment.damage = []
+        self._retractions += 1
+        self._mark_unchecked([segment], Source.MEDIUM)
+        self._doubt()
+        self.refresh()
+
     @property
     def needs_scrub(self) -> bool:
         """Whether `scrub` has work. The reported files come first, and are read as their readers saw them."""
@@ -357,7 +370,13 @@ class Integrity:
             return
         content = self._content
         segment, source = next(iter(self.unchecked.items()))
-        layout = (content.truncations, content.failure)
+        layout = (content.truncations, content.failure, self._retractions)
+
+        def is_unchanged() -> bool:
+            is_same_log = (content.truncations, content.failure, self._retractions) == layout
+            return is_same_log and segment in content.segments
+
+        aborts = AbortCheck(segment)
         found_here = list[Damage]()
         unlocated = [damaged for damaged in segment.damage if not damaged.is_located]
         largest_timestamp = NO_TIMESTAMP
@@ -365,14 +384,22 @@ class Integrity:
             for found in findings:
                 if isinstance(found, Batch):
                     largest_timestamp = max(largest_timestamp, found.header.largest_timestamp)
+                if isinstance(found, tuple):
+                    aborts.note(found)
                 damage = damage_of(found) if isinstance(found, tuple) else None
                 if damage is not None and segment.next_offset > content.local_start:
                     add_damage(found_here, damage)
                     self.note_damage(segment, damage)
                 yield None if isinstance(found, tuple) else found
-                if (content.truncations, content.failure) != layout or segment not in content.segments:
+                if not is_unchanged():
                     self.refresh()
                     return  # the file may be closed; the next scan begins again
+        is_intact = not (found_here or segment.damage or content.is_barred)
+        if is_intact and aborts.disagrees:
+            corrected = yield from take_while(correct_aborts(content, segment, aborts), is_unchanged)
+            if corrected is None or not corrected.result:
+                self.refresh()
+                return
         if self.unchecked.get(segment) is source:
             del self.unchecked[segment]
         # The earlier findings stay where this walk has none: the cache may hide what the medium has lost.

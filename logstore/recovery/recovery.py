@@ -39,13 +39,16 @@ from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.absence import Expected
 from logstore.recovery.checkpoint import read_checkpoint
 from logstore.recovery.resuming import resume
-from logstore.recovery.state import EpochsOfBatches, ProducerReplay, is_refuted
+from logstore.recovery.state import EpochsOfBatches, ProducerReplay, is_outdated, is_refuted
+from logstore.segments.abort_check import AbortCheck
+from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.damage import Damage, add_damage
 from logstore.segments.index import CorruptIndexError
+from logstore.segments.outdated_entries import are_entries_outdated
 from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
 from logstore.segments.segment_files import SegmentFiles
-from logstore.segments.walk import NO_LIMIT, Batch, Found, LogFacts, damage_of, walk_unloaded
+from logstore.segments.walk import NO_LIMIT, Batch, Found, LogFacts, damage_of, walk_here, walk_unloaded
 from logstore.steps import run
 
 _PIECE = 1 << 20
@@ -105,6 +108,7 @@ class LogLoader:
         self._snapshots = SnapshotFiles(storage, directory)
         files = SegmentFiles(storage, directory, identity)
         files.keeps_entries = config.keeps_entries
+        files.renews_side_files = config.renews_side_files
         self._segments: list[Segment] = []
         self._log = LoadedLog(
             files=files,
@@ -146,14 +150,27 @@ class LogLoader:
         lost_start_to = self._open_segments()
         synced = max(recovery_point, lost_start_to, segments[-1].entries.stored().recovery_point)
         may_have_gaps = self._config.compacts or bool(log.purged_to)
-        self._facts = LogFacts(EpochCache(known or ()), may_have_gaps, self._expected.start, synced)
+        self._facts = LogFacts(
+            epochs=EpochCache(known or ()),
+            may_have_gaps=may_have_gaps,
+            start_offset=self._expected.start,
+            known_to=synced,
+            have_epochs_checksum=bool(known) and have_epochs_checksum(self._storage, self._directory),
+        )
 
         is_trusted = clean and self._load_last(recovery_point)
         first = self._load_closed(NO_LIMIT if is_trusted else synced)
         log.inherited = segments[:] if is_trusted else segments[:first]
-        if known and not have_epochs_checksum(self._storage, self._directory):
-            known = self._unless_refuted(known)
-        self._derive_state(known, segments[first].next_offset if is_trusted else segments[first].base_offset)
+        self._remove_outdated_entries(first)
+        if known is not None and self._are_epochs_wrong(segments[-1].next_offset if is_trusted else synced):
+            known = None
+            self._facts = self._facts._replace(epochs=EpochCache())
+        for segment in segments[:first]:
+            self._confirm_aborts(segment)
+        end = segments[first].next_offset if is_trusted else segments[first].base_offset
+        self._derive_state(known, end)
+        if is_trusted and not self._confirm_last_aborts():
+            self._derive_producers(end)
         if not is_trusted:
             self._recover(first, before_cut)
         elif not recovery_point and self._expected.lacks_last_segment(segments[-1]):
@@ -235,18 +252,60 @@ class LogLoader:
             self._expected.check(segment, is_examined=self._config.keeps_manifest or not segment.size)
         return len(self._segments) - 1
 
-    # State.
+    # Side files that may be older than their segments.
 
-    def _unless_refuted(self, known: list[EpochStart]) -> list[EpochStart] | None:
-        """A checkpoint without a checksum, as from Apache Kafka, counts only if the batches agree."""
+    def _remove_outdated_entries(self, first: int) -> None:
+        """Examine the entries from which this start takes the log's state. A repair examines the others."""
+        if not self._config.keeps_entries:
+            return
+        segments = self._segments
+        for number, segment in enumerate(segments):
+            if number >= first - 1 or segment.aborted.is_unconfirmed or segment.aborted.is_lost:
+                limit = segments[number + 1].base_offset if segment is not segments[-1] else NO_LIMIT
+                if run(are_entries_outdated(segment, self._facts, limit)):
+                    segment.entries.remove_outdated()
+
+    def _are_epochs_wrong(self, synced: int) -> bool:
+        """Whether the batches refute the checkpoint. One from Apache Kafka has no checksum, and may be corrupt."""
+        facts = self._facts
         loaded = self._log.inherited
-        is_wrong = is_refuted(self._facts.epochs, self._facts.known_to, loaded, self._segments[len(loaded) :])
+        others = self._segments[len(loaded) :]
+        may_be_corrupt = bool(facts.epochs.entries) and not facts.have_epochs_checksum
+        is_wrong = may_be_corrupt and is_refuted(facts.epochs, facts.known_to, loaded, others)
+        # Without entries, the search for the last synced batch would read a segment twice at each recovery.
+        is_wrong = is_wrong or is_outdated(facts, synced, loaded, others if self._config.keeps_entries else ())
         for segment in self._segments[: min(len(loaded), len(self._segments) - 1)]:
             segment.release()
-        if not is_wrong:
-            return known
-        self._facts = self._facts._replace(epochs=EpochCache())
-        return None
+        return is_wrong
+
+    def _confirm_aborts(self, segment: Segment) -> bool:
+        """Compare an unconfirmed transaction index with the markers. False if the index is now lost.
+
+        Before a log has a manifest, nothing could confirm that a segment has no aborts.
+        """
+        index = segment.aborted
+        if not index.is_unconfirmed or index.is_lost or not self._config.keeps_manifest:
+            return True
+        check = AbortCheck(segment)
+        for found in walk_here(segment, self._facts, headers_only=True):
+            check.note(found)
+        if not check.disagrees and not (check.may_hide_marker and not index):
+            return True
+        segment.aborted = AbortedTransactions(is_lost=True)
+        with contextlib.suppress(StorageFullError):
+            segment.save_aborted()
+        return False
+
+    def _confirm_last_aborts(self) -> bool:
+        """As `_confirm_aborts` for the last segment, which no manifest describes.
+
+        Only a log with transactional producers pays for that at its start. The verification covers the others.
+        """
+        last = self._segments[-1]
+        has_markers = any(producer.coordinator_epoch != NO_EPOCH for producer in self._log.producers)
+        return not (has_markers or last.aborted) or self._confirm_aborts(last)
+
+    # State.
 
     def _derive_state(self, known: list[EpochStart] | None, end: int) -> None:
         """Get the epochs and the producers of the loaded segments, which end at `end`."""
@@ -258,8 +317,11 @@ class LogLoader:
             log.epochs = EpochCache(known)
             log.epochs.truncate_end(end)
             self._epochs = EpochsOfBatches(log.epochs, self._facts, end)
+        self._derive_producers(end)
+
+    def _derive_producers(self, end: int) -> None:
         replay = ProducerReplay(self._snapshots, self._facts, self._expiry)
-        log.producers = run(replay.derive(log.inherited, end))
+        self._log.producers = run(replay.derive(self._log.inherited, end))
 
     def _store_epochs(self, known: list[EpochStart], *, clean: bool) -> None:
         """Bring the checkpoint up to date, or leave that to the log's next sync.

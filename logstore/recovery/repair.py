@@ -37,6 +37,7 @@ from logstore.recovery.integrity import Integrity
 from logstore.recovery.state import EpochsOfBatches, ProducerReplay
 from logstore.rolling import roll
 from logstore.segments.damage import Damage, add_damage
+from logstore.segments.outdated_entries import are_entries_outdated
 from logstore.segments.scan import MAX_SPAN, control_of
 from logstore.segments.segment import Segment
 from logstore.segments.walk import Batch, Found, Source, damage_of, walk
@@ -115,6 +116,9 @@ def repair_segment(
         return True
     if segment.base_offset != base_offset or not segment.damage:
         raise RepairAborted("the damaged segment no longer exists")
+    if (yield from _checked(content, segment, _without_outdated_entries(content, segment))):
+        integrity.verify_again(segment)
+        return True
     repair = _Repair(content, integrity, [segment], chunk, given_up)
     return (yield from _with_synced_names(content, _checked(content, segment, repair.mend())))
 
@@ -138,6 +142,20 @@ def replace_compacted(content: LogContent, integrity: Integrity, chunk: int) -> 
         raise RepairTooLarge("the range to repair has too many offsets for one segment")
     repair = _Repair(content, integrity, old, chunk, NOTHING)
     return (yield from _with_synced_names(content, _checked(content, old[0], repair.replace())))
+
+
+def _without_outdated_entries(content: LogContent, segment: Segment) -> RepairSteps[bool]:
+    """Remove the entries of a closed segment if they are the cause of its damage."""
+    if not content.config.keeps_entries:
+        return False
+    if not (yield from are_entries_outdated(segment, content.facts, segment.next_offset)):
+        return False
+    yield from content.until_idle()
+    segment.entries.remove_outdated()
+    segment.file.edits += 1  # a finished load may have the old entries
+    content.rewrites += 1
+    content.durability.names_changed = True
+    return True
 
 
 def _with_synced_names(content: LogContent, steps: RepairSteps[bool]) -> RepairSteps[bool]:

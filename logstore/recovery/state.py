@@ -4,9 +4,10 @@ A hole hides headers. The result then says so, and bars the log (see `Log.is_bar
 """
 
 import contextlib
-from collections.abc import Callable, Iterable, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, takewhile
 
 from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageFullError
@@ -19,7 +20,7 @@ from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.damage import Damage
 from logstore.segments.scan import scan_headers
 from logstore.segments.segment import Segment
-from logstore.segments.walk import Found, LogFacts, Source, walk
+from logstore.segments.walk import Batch, Found, LogFacts, Source, walk, walk_here, walk_near
 from logstore.steps import LogStep, LogSteps
 
 _CHUNK = 256 * 1024
@@ -46,6 +47,41 @@ def is_refuted(
                 if is_synced and epochs.contradict(header.base_offset, header.partition_leader_epoch):
                     return True
     return False
+
+
+def is_outdated(facts: LogFacts, end: int, loaded: Sequence[Segment], others: Sequence[Segment]) -> bool:
+    """Whether the epoch checkpoint is older than the batches below the synced offset `end`.
+
+    Two logs with the same epoch at one offset are equal up to that offset. So a whole checkpoint that has the
+    epoch of the last batch has all earlier epochs too. A single batch without an entry refutes nothing, since
+    its epoch may be flipped. Raises StorageError.
+    """
+    epochs = facts.epochs
+
+    def disagrees(batch: Batch) -> bool:
+        is_unknown = not epochs.entries and batch.end > facts.start_offset
+        return is_unknown or epochs.contradict(batch.end - 1, batch.header.partition_leader_epoch)
+
+    last_first = _last_batches(facts._replace(epochs=EpochCache()), end, loaded, others)
+    last = next(last_first, None)
+    if last is None or not disagrees(last):
+        return False
+    return last.has_entry or not epochs.entries or any(map(disagrees, islice(last_first, 1)))
+
+
+def _last_batches(
+    facts: LogFacts, end: int, loaded: Sequence[Segment], others: Sequence[Segment]
+) -> Iterator[Batch]:
+    """Up to two batches of each segment, backwards from `end`."""
+    for segment in reversed((*loaded, *others)):
+        if segment.base_offset >= end:
+            continue
+        if segment in others:
+            findings = walk_near(segment, facts, end)
+        else:
+            findings = walk_here(segment, facts, start=min(end, segment.next_offset) - 1, headers_only=True)
+        synced = takewhile(lambda found: found.start < end, findings)
+        yield from reversed(deque((found for found in synced if isinstance(found, Batch)), maxlen=2))
 
 
 class EpochsOfBatches:

@@ -5,7 +5,8 @@ marker) and the last stable offset at that moment, each int64. Source:
 `org.apache.kafka.storage.internals.log.AbortedTxn` and `TransactionIndex`.
 
 A wrong entry would show aborted records or hide committed records. So `.txncrc` has the CRC-32C of the index,
-as uint32, and recovery rebuilds an index whose checksum differs or is missing.
+as uint32, and recovery rebuilds an index whose checksum differs or is missing. From level 18 on, the size of
+the segment follows as int64, so that an older copy of both files shows (see `abort_check`).
 """
 
 import contextlib
@@ -24,6 +25,7 @@ from logstore.segments.index import CorruptIndexError
 
 _ENTRY = Struct(">hqqqq")
 _CHECKSUM = Struct(">I")
+_SEGMENT_SIZE = Struct(">q")
 _VERSION = 0
 _LAST_OFFSET = attrgetter("last_offset")
 
@@ -41,13 +43,15 @@ class AbortedTransactions:
     """The entries of one segment, by `last_offset`.
 
     An index that `is_lost` may lack entries until a replay of its segment. It is saved as an invalid file.
+    A loaded index `is_unconfirmed` if it has no checksum's file, or that file names another segment size.
     """
 
-    __slots__ = ("_entries", "is_lost")
+    __slots__ = ("_entries", "is_lost", "is_unconfirmed")
 
     def __init__(self, *, is_lost: bool = False) -> None:
         self._entries: list[AbortedTransaction] = []
         self.is_lost = is_lost
+        self.is_unconfirmed = False
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -74,6 +78,10 @@ class AbortedTransactions:
             self._entries.insert(number, transaction)
         return is_missing
 
+    def remove(self, transaction: AbortedTransaction) -> None:
+        """Remove a transaction of the index."""
+        self._entries.remove(transaction)
+
     def truncate(self, offset: int) -> None:
         """Forget the transactions whose marker lies at or past `offset`."""
         while self._entries and self._entries[-1].last_offset >= offset:
@@ -85,7 +93,15 @@ class AbortedTransactions:
             return b"lost"
         return b"".join(_ENTRY.pack(_VERSION, *entry) for entry in self._entries)
 
-    def save(self, storage: Storage, directory: str, base_offset: int, *, durable: bool = True) -> list[str]:
+    def save(
+        self,
+        storage: Storage,
+        directory: str,
+        base_offset: int,
+        *,
+        segment_size: int | None = None,
+        durable: bool = True,
+    ) -> list[str]:
         """Write the index and its checksum, or remove both if there is no entry. Raises StorageError.
 
         Only the checksum's file reveals a missing index, and that file is not synced. A power loss that took
@@ -103,12 +119,18 @@ class AbortedTransactions:
             storage.rename(f"{path}.tmp", path)
         else:
             write_whole(storage, path, data)
-        _save_checksum(storage, checksum_path, data)
+        _save_checksum(storage, checksum_path, data, segment_size)
         return [] if durable else [path]
 
     @classmethod
     def load(
-        cls, storage: Storage, directory: str, base_offset: int, *, is_new: bool = False
+        cls,
+        storage: Storage,
+        directory: str,
+        base_offset: int,
+        *,
+        segment_size: int | None = None,
+        is_new: bool = False,
     ) -> AbortedTransactions:
         """Read and verify a segment's index. Raises CorruptIndexError, StorageError.
 
@@ -119,12 +141,17 @@ class AbortedTransactions:
         checksum_path = path_of(directory, base_offset, ABORTED_CHECKSUM)
         stored = read_whole(storage, checksum_path)
         if stored is not None and len(stored) >= _CHECKSUM.size:
-            if stored != _CHECKSUM.pack(crc32c(data)):
+            if not stored.startswith(_CHECKSUM.pack(crc32c(data))):
                 raise CorruptIndexError("the checksum is wrong")
+            stored_size = stored[_CHECKSUM.size :]
+            if stored_size and segment_size is not None:
+                index.is_unconfirmed = stored_size != _SEGMENT_SIZE.pack(segment_size)
         elif data or stored is not None:  # even the remains of a checksum show that there was an index
             if not is_new:
                 raise CorruptIndexError("the checksum is missing")
-            _save_checksum(storage, checksum_path, data)
+            _save_checksum(storage, checksum_path, data, segment_size)
+        else:
+            index.is_unconfirmed = True
         return index
 
     @classmethod
@@ -156,7 +183,8 @@ def stored_from(data: Buffer, offset: int) -> Iterator[AbortedTransaction]:
     return map(entry, numbers[first:])
 
 
-def _save_checksum(storage: Storage, path: str, index: bytes) -> None:
+def _save_checksum(storage: Storage, path: str, index: bytes, segment_size: int | None) -> None:
+    size = b"" if segment_size is None else _SEGMENT_SIZE.pack(segment_size)
     # Not synced, and not needed on a full disk: without a checksum, the next start rebuilds the index.
     with contextlib.suppress(StorageError):
-        write_whole(storage, path, _CHECKSUM.pack(crc32c(index)))
+        write_whole(storage, path, _CHECKSUM.pack(crc32c(index)) + size)

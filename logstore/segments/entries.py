@@ -215,6 +215,11 @@ class Entries:
                 file.truncate(kept * SLOT)
                 file.sync()
 
+    def remove_outdated(self) -> None:
+        """Remove a file that describes an earlier segment. No save may be queued. Raises StorageError."""
+        self._files.storage.remove(self.path)
+        self._places.clear()
+
     def first_slot_of_copy(self, first: bytes, synced_to: int) -> bytes:
         """The slot `first` for a copy of the log that is durable only below `synced_to`.
 
@@ -258,6 +263,18 @@ class Entries:
     def saved_from(self, position: int, most: int) -> list[Entry]:
         """The file's first valid entries from `position` on: at most `most`. Any thread may call."""
         return self._reading(partial(self._read_from, position, most)) or []
+
+    def last_before(self, offset: int) -> Entry | None:
+        """The file's last valid entry whose batch begins before `offset`. Any thread may call."""
+
+        def read(read_at: _ReadAt, slots: int) -> Entry | None:
+            found = self._valid(read_at, slots - 1, 1) if slots > 1 else []
+            if not found or _base_offset_of(found[0][1]) >= offset:
+                slot = self._slot_of(read_at, slots, offset, _base_offset_of)
+                found = self._valid(read_at, slot - 1, 1) if slot > 1 else []
+            return _decode(found[0][1]) if found else None
+
+        return self._reading(read)
 
     def saved_at_hand(self, source: SegmentFile, position: int, most: int) -> list[Entry]:
         """As `saved_from`. Within an attempt, raises WouldWait instead of waiting for the disk."""
@@ -305,8 +322,11 @@ class Entries:
                 return [_decode(body) for _, body in found]
         return []
 
-    def _slot_of(self, read_at: _ReadAt, slots: int, position: int) -> int:
-        """The slot behind the last valid entry before `position`."""
+    def _slot_of(
+        self, read_at: _ReadAt, slots: int, limit: int, key: Callable[[bytes], int] | None = None
+    ) -> int:
+        """The slot behind the last valid entry whose position, or whose `key`, is below `limit`."""
+        key = key or _position_of
         low = 1
         high = slots
         while low < high:
@@ -316,7 +336,7 @@ class Entries:
             while not (found := self._valid(read_at, slot, count)) and slot + count < high:
                 slot += count
                 count = min(_SLOTS_AT_ONCE, high - slot)
-            if found and _position_of(found[0][1]) < position:
+            if found and key(found[0][1]) < limit:
                 low = found[0][0] + 1
             else:
                 high = middle
@@ -386,6 +406,10 @@ def _encode(position: int, header: bytes) -> bytes:
 
 def _position_of(entry: bytes) -> int:
     return int.from_bytes(entry[_POSITION_AT:_BODY])
+
+
+def _base_offset_of(entry: bytes) -> int:
+    return int.from_bytes(entry[:8])
 
 
 def _decode(entry: bytes) -> Entry:

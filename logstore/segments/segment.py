@@ -72,6 +72,7 @@ class Segment:
 
     __slots__ = (
         "_directory",
+        "_files",
         "_floor",
         "_indexes",
         "_interval",
@@ -101,6 +102,7 @@ class Segment:
         `interval` is `index.interval.bytes`. A file that `exists` opens at its first use.
         Raises StorageError.
         """
+        self._files = files
         self._storage = files.storage
         self._directory = files.directory
         self._interval = interval
@@ -208,7 +210,12 @@ class Segment:
 
     def save_aborted(self) -> None:
         """Write the transaction index durably. Raises StorageError."""
-        self.aborted.save(self._storage, self._directory, self.base_offset)
+        self.aborted.save(self._storage, self._directory, self.base_offset, segment_size=self._size_to_name)
+
+    @property
+    def _size_to_name(self) -> int | None:
+        """The size that ties the transaction index to this segment, if the cluster's level allows that."""
+        return self.size if self._files.renews_side_files else None
 
     def saving(self) -> Callable[[], list[str]]:
         """As `save` for a roll, as work for a thread. No batch may be added until the work is done."""
@@ -216,8 +223,9 @@ class Segment:
         indexes = self.indexes
         aborted = self.aborted
         place = self._storage, self._directory, self.base_offset
+        size = self._size_to_name
         indexes.finish()
-        return lambda: indexes.save(*place) + aborted.save(*place, durable=False)
+        return lambda: indexes.save(*place) + aborted.save(*place, segment_size=size, durable=False)
 
     def seal(self) -> None:
         """Free the caches of a saved segment that gets no more batches."""
@@ -310,8 +318,8 @@ class Segment:
         self.indexes.resume(size, largest)
         if has_aborted:
             self._load_aborted()
-            if not self.aborted:
-                raise CorruptIndexError("the transaction index is missing")
+            if not self.aborted or self.aborted.is_unconfirmed:
+                raise CorruptIndexError("the transaction index is missing or outdated")
 
     def resume(self, encoded: tuple[bytes, bytes] | None) -> None:
         """Open a restored segment for writing. Without `encoded`, the indexes come from their files.
@@ -335,8 +343,9 @@ class Segment:
         )
 
     def _load_aborted(self, *, is_new: bool = False) -> None:
+        size = self._size_to_name if is_new else self.size
         self.aborted = AbortedTransactions.load(
-            self._storage, self._directory, self.base_offset, is_new=is_new
+            self._storage, self._directory, self.base_offset, segment_size=size, is_new=is_new
         )
 
     def load_tail(self) -> bool:

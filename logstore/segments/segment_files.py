@@ -448,6 +448,7 @@ class SegmentFiles:
         "keeps_entries",
         "loads",
         "must_read",
+        "renews_side_files",
         "storage",
         "suspects",
         "sync_soon",
@@ -459,7 +460,8 @@ class SegmentFiles:
         self.identity = identity
         """The topic id and the partition, without which an entry is invalid."""
         self.keeps_entries = False
-        """See `LogConfig`."""
+        self.renews_side_files = False
+        """See `LogConfig` for both."""
         self.loads = Loads()
         self.sync_soon: SyncSoon = sync_files
         self.is_retired = False

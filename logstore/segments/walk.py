@@ -33,12 +33,16 @@ _BYTES_PER_ENTRY: Final = 512
 
 
 class LogFacts(NamedTuple):
-    """What a log knows without its segments. `epochs` are exact below the offset `known_to`."""
+    """What a log knows without its segments. `epochs` are exact below the offset `known_to`.
+
+    Epochs from a checkpoint without a checksum convict no batch from that offset on.
+    """
 
     epochs: EpochCache
     may_have_gaps: bool
     start_offset: int
     known_to: int = NO_LIMIT
+    have_epochs_checksum: bool = True
 
 
 class Source(Enum):
@@ -143,6 +147,29 @@ def walk_unloaded(
     return _findings(walking.findings(headers_only=False, locates=True))
 
 
+def walk_near(segment: Segment, facts: LogFacts, offset: int) -> Iterator[Found]:
+    """The headers of a segment that is not loaded, from its last entry before `offset` on.
+
+    Raises StorageError.
+    """
+    position = 0
+    start = segment.base_offset
+    if (entry := segment.entries.last_before(offset)) is not None:
+        position = entry.position
+        start = entry.header.base_offset
+    walking = _Walk(segment, facts, Source.HERE, NEAR, position, start, segment.file.size(), NO_LIMIT)
+    return _findings(walking.findings(headers_only=True, locates=True))
+
+
+def walk_without_entries(segment: Segment, facts: LogFacts, limit: int) -> Generator[Found | LogStep]:
+    """Walk a whole file by its batches alone, up to the offset `limit`. Raises StorageError."""
+    facts = facts._replace(epochs=EpochCache())
+    size = segment.file.size()
+    walking = _Walk(segment, facts, Source.CACHE, 1 << 19, 0, segment.base_offset, size, limit)
+    walking.has_more_entries = False
+    return walking.findings(headers_only=False, locates=False)
+
+
 def _findings(steps: Iterator[Found | LogStep]) -> Iterator[Found]:
     return (found for found in steps if isinstance(found, tuple))
 
@@ -205,14 +232,14 @@ class _Walk:
         """The first batch of the next segment."""
         self._may_have_gaps = facts.may_have_gaps
         self._entries: deque[Entry] = deque()
-        self._has_more_entries = True
+        self.has_more_entries = True
         self._data = memoryview(b"")
         self._data_start = 0
 
     def findings(self, *, headers_only: bool, locates: bool) -> Generator[Found | LogStep]:
         entries = self._entries
         while self._offset < self._limit:
-            if not entries and self._has_more_entries:
+            if not entries and self.has_more_entries:
                 yield from self._read_entries()
             found: Found | None = None
             if entries and entries[0].position == self._position:
@@ -269,14 +296,10 @@ class _Walk:
         if not check_crc(data, 0, header):
             return None
         has_new_epoch = epoch > self.epoch and epoch != known
-        if (
-            has_new_epoch
-            and known == self.epoch != NO_EPOCH
-            and self._begins_later(epoch, header.base_offset)
-        ):
-            return None
         if has_new_epoch or header.base_offset > self._offset:
             successor = yield from self._successor_at(position + header.size)
+            if has_new_epoch and known == self.epoch != NO_EPOCH and self._begins_later(header, successor):
+                return None
             if not self._may_rise(header, successor, has_new_epoch=has_new_epoch, follows_hole=follows_hole):
                 return None
         try:
@@ -284,11 +307,18 @@ class _Walk:
         except KafkaError:
             return None
 
-    def _begins_later(self, epoch: int, offset: int) -> bool:
-        """Whether the checkpoint has this epoch behind `offset`. An epoch has one start, synced or not."""
-        return any(
-            entry.epoch == epoch and entry.start_offset > offset for entry in self._facts.epochs.entries
-        )
+    def _begins_later(self, header: BatchHeader, successor: BatchHeader | None) -> bool:
+        """Whether the checkpoint lets a batch's epoch begin behind that batch, synced or not.
+
+        An epoch has one start, unless restored controllers have assigned the epoch twice. The checkpoint may
+        then be that of the other history, so it does not outvote two batches.
+        """
+        epoch = header.partition_leader_epoch
+        starts = (entry.start_offset for entry in self._facts.epochs.entries if entry.epoch == epoch)
+        start = next(starts, -1)
+        if not self._facts.have_epochs_checksum or start <= header.base_offset:
+            return False
+        return successor is None or successor.partition_leader_epoch != epoch or successor.base_offset >= start
 
     def _may_rise(
         self, header: BatchHeader, successor: BatchHeader | None, *, has_new_epoch: bool, follows_hole: bool
@@ -296,12 +326,15 @@ class _Walk:
         """Whether an unverified batch may have a higher offset or epoch than its predecessor implies.
 
         A log with entries saves them with each such batch, so behind the last entry of a complete file
-        nothing rises. Elsewhere the next batch must not go back: of the epochs 3, 19, 3, the second is
-        corrupt. Without a next batch, only compaction or a known end explains a higher offset.
+        nothing rises, unless two batches agree on a new epoch, and so show that the file is old. Elsewhere
+        the next batch must not go back: of the epochs 3, 19, 3, the second is corrupt. Without a next batch,
+        only compaction or a known end explains a higher offset.
         """
         skips_offsets = header.base_offset > self._offset
         if self.has_all_rises and not self._entries:
-            return follows_hole and not has_new_epoch
+            if not has_new_epoch:
+                return follows_hole
+            return not skips_offsets and successor is not None and _continues(successor, header)
         if successor is not None:
             undoes_epoch = self.epoch <= successor.partition_leader_epoch < header.partition_leader_epoch
             undoes_offset = self._offset <= successor.base_offset < header.next_offset
@@ -344,7 +377,7 @@ class _Walk:
             if is_in_range and entry.position >= position:  # so the walk always advances
                 self._entries.append(entry)
                 position = entry.position + entry.header.size
-        self._has_more_entries = bool(self._entries)
+        self.has_more_entries = bool(self._entries)
 
     def _header_at(self, position: int) -> LogSteps[BatchHeader | None]:
         data = self._at_hand(position, BATCH_OVERHEAD) or (yield from self._read(position, BATCH_OVERHEAD))
@@ -373,6 +406,11 @@ class _Walk:
         yield from self._segment.at_hand(file.open_at_hand)
         read_at = file.medium_reader() if self._source is Source.MEDIUM else file.reader()
         return (yield from _in_thread(partial(work, _Readable(read_at)), size))
+
+
+def _continues(header: BatchHeader, previous: BatchHeader) -> bool:
+    has_next_offset = header.base_offset == previous.next_offset
+    return has_next_offset and header.partition_leader_epoch >= previous.partition_leader_epoch
 
 
 def _in_thread[Result](work: Callable[[], Result], size: int) -> LogSteps[Result]:

@@ -133,6 +133,7 @@ class Settings:
             segment_bytes=int(values.get("segment.bytes", 1 << 30)),
             keeps_manifest=of_level.keeps_manifest,
             keeps_entries=of_level.keeps_entries,
+            renews_side_files=of_level.renews_side_files,
         )
 
     def replication_settings(self, image: MetadataImage, topic: str, index: int) -> ReplicationSettings:

@@ -79,6 +79,7 @@ class _Resolved(msgspec.Struct, frozen=True):
     log_with_checksum: LogConfig
     log_with_cleanings: LogConfig
     log_with_entries: LogConfig
+    log_with_renewals: LogConfig
     replication: ReplicationSettings
     replication_with_bucket: ReplicationSettings
 
@@ -191,6 +192,8 @@ class BrokerConfiguration:
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """See `replication.replicas.TopicSettings`."""
         resolved = self._resolve(image, topic)
+        if allows(image, Level.SAFE_DEFAULTS):
+            return resolved.log_with_renewals
         if allows(image, Level.DAMAGED_RANGES):
             return resolved.log_with_entries
         if allows(image, Level.READABLE_REPLICAS):
@@ -274,6 +277,7 @@ class BrokerConfiguration:
         with_checkpoint = replace(with_manifest, keeps_recovery_checkpoint=True)
         with_checksum = replace(with_checkpoint, checksums_epochs=True)
         with_cleanings = replace(with_checksum, shares_cleanings=True)
+        with_entries = replace(with_cleanings, keeps_entries=True)
         resolved = _Resolved(
             sources=sources,
             log=log,
@@ -281,7 +285,8 @@ class BrokerConfiguration:
             log_with_checkpoint=with_checkpoint,
             log_with_checksum=with_checksum,
             log_with_cleanings=with_cleanings,
-            log_with_entries=replace(with_cleanings, keeps_entries=True),
+            log_with_entries=with_entries,
+            log_with_renewals=replace(with_entries, renews_side_files=True),
             replication=replication,
             replication_with_bucket=with_bucket,
         )
@@ -304,6 +309,7 @@ class BrokerConfiguration:
                 "checksums_epochs",
                 "shares_cleanings",
                 "keeps_entries",
+                "renews_side_files",
             ):
                 continue  # these follow the cluster's level
             if name == "has_single_copy":

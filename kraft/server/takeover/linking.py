@@ -51,7 +51,7 @@ from logstore.segments.scan import MAX_SPAN
 _CANNOT_LINK: Final = (errno.EXDEV, errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.ENOSYS)
 _ENTRY_SIZES: Final = {OFFSET_INDEX: OFFSET_ENTRY, TIME_INDEX: TIME_ENTRY}
 _PIECE: Final = 1 << 20
-_BLOCKS_PER_SEGMENT: Final = 4
+_BLOCKS_PER_SEGMENT: Final = 5
 _BLOCKS_PER_LOG: Final = 6
 
 
@@ -135,10 +135,13 @@ def _copy_aborted(source: Path, target: Path) -> None:
     if not files.exists(source.with_suffix(OFFSET_INDEX)):
         target.with_suffix(ABORTED_INDEX).write_bytes(AbortedTransactions(is_lost=True).encode())
         return
+    aborted = b""
     with contextlib.suppress(FileNotFoundError):
-        if aborted := source.with_suffix(ABORTED_INDEX).read_bytes():
-            target.with_suffix(ABORTED_INDEX).write_bytes(aborted)
-            target.with_suffix(ABORTED_CHECKSUM).write_bytes(crc32c(aborted).to_bytes(4))
+        aborted = source.with_suffix(ABORTED_INDEX).read_bytes()
+    if aborted:
+        target.with_suffix(ABORTED_INDEX).write_bytes(aborted)
+    # Without a checksum of the empty index, the first start would search the segment for aborts.
+    target.with_suffix(ABORTED_CHECKSUM).write_bytes(crc32c(aborted).to_bytes(4))
 
 
 def _fill(log: KafkaLog, gap: range, folder: Path) -> None:
