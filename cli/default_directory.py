@@ -8,7 +8,7 @@ A member may start again without `--init` and `--join`, and must then find the s
 from msgspec.structs import replace
 
 from kraft.server.config import ConfigError, Setting, build
-from kraft.server.config.start import MEMBERSHIP_FILE, Start
+from kraft.server.config.start import IDENTITY_SUFFIXES, MEMBERSHIP_FILE, Start
 from kraft.system import files
 from kraft.system.user_folders import state_folder
 from logstore.checkpoints import META_PROPERTIES
@@ -63,7 +63,7 @@ def _is_only_formatted(directory: str) -> bool:
 def _has_file(directory: str, name: str) -> bool:
     """Also true if the disk cannot tell: the node then reports the failure, and does not start empty."""
     try:
-        return files.exists(f"{directory}/{name}")
+        return any(files.exists(f"{directory}/{name}{suffix}") for suffix in IDENTITY_SUFFIXES)
     except PermissionError:  # the directory is another account's
         return False
     except OSError:

@@ -23,6 +23,7 @@ from kraft.credentials.initial_users import InitialUser, check_credential, initi
 from kraft.process.complaints import complain
 from kraft.server.config import ConfigError, NodeConfig
 from kraft.server.config.files import read_text
+from kraft.server.config.start import identity_exists
 from kraft.server.data_directories import FormatError, claim_directories, directories_of, locked_directories
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.storage import LocalStorage
@@ -83,7 +84,7 @@ def _formatted(config: NodeConfig, *, ignore_formatted: bool) -> dict[str, bool]
     Beside the logs of Apache Kafka, nothing is formatted.
     """
     is_formatted = {
-        directory: Path(directory, META_PROPERTIES).exists() for directory in directories_of(config)
+        directory: identity_exists(Path(directory, META_PROPERTIES)) for directory in directories_of(config)
     }
     if not all(is_formatted.values()):
         refuse_kafka_data(is_formatted)
@@ -102,7 +103,7 @@ def _format(config: NodeConfig, users: list[InitialUser], *, ignore_formatted: b
     notes = []
     if users and not config.is_controller:
         notes = ["no users added: a broker gets its users from the controllers"]
-    elif users and Path(config.metadata_dir, META_PROPERTIES).exists():
+    elif users and identity_exists(Path(config.metadata_dir, META_PROPERTIES)):
         notes = ["no users added: the metadata directory is already formatted"]
     elif users:
         write_initial_users(config.metadata_dir, users)  # first, so that no directory is formatted without

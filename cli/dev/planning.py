@@ -31,6 +31,7 @@ from kraft.process.random_ids import random_id
 from kraft.server.binding import LOOPBACKS, bind_addresses
 from kraft.server.config import ConfigError
 from kraft.server.config.model import ANONYMOUS_ACCESS
+from kraft.server.config.start import identity_exists
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage
 from metadata.configs.takeover_keys import TAKE_OVER
@@ -104,7 +105,7 @@ def _anonymous_services(settings: dict[str, str]) -> str:
 
 def has_data(directory: Path) -> bool:
     """Whether a cluster has run in the directory before."""
-    return any(directory.glob(f"*/{META_PROPERTIES}")) or (directory / META_PROPERTIES).exists()
+    return any(identity_exists(home / META_PROPERTIES) for home in (directory, *directory.glob("*")))
 
 
 def check_container_host(host: str, given: dict[str, str]) -> None:
@@ -126,7 +127,8 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
     Raises ConfigError for unreadable data or a changed set of controllers. A majority of new controllers
     would lack the metadata.
     """
-    found = {path.parent.name for path in plan.directory.glob(f"*/{META_PROPERTIES}")}
+    homes = (home for home in plan.directory.glob("*") if identity_exists(home / META_PROPERTIES))
+    found = {home.name for home in homes}
     voters = {name for name in found if name.startswith("controller")}
     if voters and voters != {node.name for node in plan.nodes if node.votes}:
         raise ConfigError(
@@ -139,8 +141,10 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
 
 def kept_cluster_id(home: Path) -> str | None:
     """The cluster id in a node's directory, or None for a new node. Raises ConfigError."""
+    if not identity_exists(home / META_PROPERTIES):
+        return None
     try:
-        meta = read_meta_properties(LocalStorage(), str(home)) if (home / META_PROPERTIES).exists() else None
+        meta = read_meta_properties(LocalStorage(), str(home))
     except MetaPropertiesError as error:
         raise ConfigError(f"{home}/{META_PROPERTIES}: {error}") from None
     return None if meta is None else meta.cluster_id

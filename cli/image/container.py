@@ -28,7 +28,7 @@ from kraft.server.config import ConfigError, ProcessConfig, Setting
 from kraft.server.config.files import read_file, read_text
 from kraft.server.config.machine import is_own_host
 from kraft.server.config.sources import IMAGE_ROOT
-from kraft.server.config.start import Start, StartFlags
+from kraft.server.config.start import Start, StartFlags, identity_exists
 
 _GENERATED: Final = (
     "opt/kafka/config/server.properties",
@@ -102,7 +102,7 @@ def read_container(request: StartRequest, environment: Mapping[str, str]) -> Con
         given = bitnami.without_generated_jaas(given, files)
         given |= _unless_given(bitnami.sasl_defaults(given, users, files), given)
         given |= _unless_given(bitnami.tls_defaults(given, of_bitnami, files, _read_pem), given)
-    if request.keeps_cluster_id and os.path.exists(f"{start.directory}/meta.properties"):
+    if request.keeps_cluster_id and identity_exists(f"{start.directory}/meta.properties"):
         given = {key: setting for key, setting in given.items() if setting.origin != "CLUSTER_ID"}
     given, warnings = with_current_limits(given)
     given = java.logging_defaults(environment) | given

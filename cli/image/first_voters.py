@@ -8,6 +8,7 @@ from cli.image.settings import default
 from kraft.credentials.private_files import replace_file
 from kraft.server.config import Setting
 from kraft.server.config.files import read_text
+from kraft.server.config.start import identity_exists
 from kraft.server.config.values import parse_items
 
 _FILE: Final = "initial-controllers"
@@ -21,7 +22,7 @@ def from_flag(text: str, origin: str = "--initial-controllers") -> dict[str, Set
 
 def store(directory: str, text: str) -> None:
     """Keep the flag's value in a metadata directory that is not formatted yet. Raises OSError."""
-    if not Path(directory, "meta.properties").exists():
+    if not identity_exists(Path(directory, "meta.properties")):
         Path(directory).mkdir(parents=True, exist_ok=True)
         replace_file(Path(directory, _FILE), f"{text}\n")
 

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from kraft.system import posix
 
-NODE_FILES: Final = ("meta.properties", "membership.json")
+NODE_FILES: Final = ("meta.properties", "membership.json", "meta.properties.copy", "membership.json.copy")
 """A directory with one of these files holds a node's data."""
 _OF_ENGINE: Final = ("proc", "sys", "dev")
 _MOUNT_TABLE: Final = Path("/proc/self/mountinfo")

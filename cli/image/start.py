@@ -22,6 +22,7 @@ from cli.image.start_scripts import start_environment
 from cli.run import node_config, run_configured
 from kraft.process.complaints import FAILURE, complain
 from kraft.server.config import ConfigError, NodeConfig
+from kraft.server.config.start import identity_exists
 from kraft.server.data_directories import FormatError
 
 
@@ -94,7 +95,7 @@ def monitoring_warnings(node: ContainerNode, config: NodeConfig) -> list[str]:
 
 def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:
     """The warning if Bitnami's users differ from the users whose SCRAM credentials the cluster began with."""
-    if not node.users or not os.path.exists(f"{config.metadata_dir}/meta.properties"):
+    if not node.users or not identity_exists(f"{config.metadata_dir}/meta.properties"):
         return []
     from kraft.credentials.initial_users import INITIAL_USERS, initial_user, parse_initial_users
 
@@ -120,7 +121,11 @@ def _changed_users(node: ContainerNode, config: NodeConfig) -> list[str]:
 
 def store_first_users(node: ContainerNode, config: NodeConfig) -> None:
     """Give a new cluster the SCRAM credentials of Bitnami's users. Raises ConfigError, FormatError."""
-    if not node.users or not config.is_controller or os.path.exists(f"{config.metadata_dir}/meta.properties"):
+    if (
+        not node.users
+        or not config.is_controller
+        or identity_exists(f"{config.metadata_dir}/meta.properties")
+    ):
         return
     from kraft.credentials.initial_users import initial_user, write_initial_users
 

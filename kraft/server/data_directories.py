@@ -23,7 +23,7 @@ import msgspec
 
 from kraft.credentials.initial_users import INITIAL_USERS, parse_initial_users
 from kraft.server.config import NodeConfig, Secret
-from kraft.server.config.start import MEMBERSHIP_FILE
+from kraft.server.config.start import MEMBERSHIP_FILE, identity_exists
 from kraft.server.config.taken_over import OWN_FOLDER
 from kraft.system import files, modes
 from logstore.checkpoints import (
@@ -135,7 +135,7 @@ def check_stays_secure(config: NodeConfig, *, is_first_start: bool = False) -> N
     marks = (f"{config.metadata_dir}/{mark}" for mark in SECURE_MARKS)
     uses_tls = not is_first_start and any(protocol.uses_tls for protocol in config.network.protocols.values())
     # A plain node beside a membership goes on after an `--init --secure` that has never served.
-    if config.needs_login or os.path.exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}"):
+    if config.needs_login or identity_exists(f"{config.metadata_dir}/{MEMBERSHIP_FILE}"):
         return
     try:
         has_marks = not uses_tls and all(map(files.exists, marks))
@@ -251,7 +251,7 @@ def initial_records(storage: Storage, config: NodeConfig) -> tuple[UserScramCred
 def deriving_cluster_id(config: NodeConfig) -> Iterator[None]:
     """Derive the cluster id on a thread during this context, for `claim_directories` at a first start."""
     is_formatted = any(
-        os.path.exists(f"{directory}/{META_PROPERTIES}") for directory in directories_of(config)
+        identity_exists(f"{directory}/{META_PROPERTIES}") for directory in directories_of(config)
     )
     with ThreadPoolExecutor(1) as thread:
         if config.cluster.cluster_id is None and not is_formatted:

@@ -273,7 +273,9 @@ class LogLoader:
         may_be_corrupt = bool(facts.epochs.entries) and not facts.have_epochs_checksum
         is_wrong = may_be_corrupt and is_refuted(facts.epochs, facts.known_to, loaded, others)
         # Without entries, the search for the last synced batch would read a segment twice at each recovery.
-        is_wrong = is_wrong or is_outdated(facts, synced, loaded, others if self._config.keeps_entries else ())
+        is_wrong = is_wrong or is_outdated(
+            facts, synced, loaded, others if self._config.keeps_entries else ()
+        )
         for segment in self._segments[: min(len(loaded), len(self._segments) - 1)]:
             segment.release()
         return is_wrong

@@ -318,7 +318,9 @@ class _Walk:
         start = next(starts, -1)
         if not self._facts.have_epochs_checksum or start <= header.base_offset:
             return False
-        return successor is None or successor.partition_leader_epoch != epoch or successor.base_offset >= start
+        return (
+            successor is None or successor.partition_leader_epoch != epoch or successor.base_offset >= start
+        )
 
     def _may_rise(
         self, header: BatchHeader, successor: BatchHeader | None, *, has_new_epoch: bool, follows_hole: bool

@@ -13,7 +13,12 @@ from kraft.server.joining.membership import (
     read_membership,
     write_membership,
 )
-from logstore.checkpoints import MetaProperties, read_meta_properties, write_meta_properties
+from logstore.checkpoints import (
+    MetaProperties,
+    MetaPropertiesError,
+    read_meta_properties,
+    write_meta_properties,
+)
 from logstore.disk.memory import MemoryStorage
 from metadata.image import EMPTY_IMAGE
 from metadata.levels import CLUSTER_VERSION, Level
@@ -49,11 +54,25 @@ def test_each_flipped_bit_is_repaired(disk, path):
         assert texts(disk) == files
 
 
-def test_the_copy_undoes_neither_an_edit_nor_a_removal(disk):
+def test_the_copy_does_not_undo_an_edit(disk):
     start(disk)
     disk.write_text_atomically(META, disk.read_text(META).replace("=cluster", "=another"))
     assert read_meta_properties(disk, "/data").cluster_id == "another"
+
+
+def test_a_missing_file_is_repaired_and_only_both_missing_mean_a_new_directory(disk):
+    start(disk)
+    owner = read_meta_properties(disk, "/data")
+    files = texts(disk)
     disk.remove(META)
+    assert read_meta_properties(disk, "/data") == owner
+    start(disk)
+    assert texts(disk) == files
+    disk.remove(META)
+    disk.flip_bit(f"{META}.copy", 200)
+    with pytest.raises(MetaPropertiesError):
+        read_meta_properties(disk, "/data")
+    disk.remove(f"{META}.copy")
     assert read_meta_properties(disk, "/data") is None
 
 
@@ -69,8 +88,11 @@ def test_a_damaged_membership_is_read_from_its_private_copy(tmp_path):
     write_membership(directory, member)
     keep_membership_copy(directory)
     intact = path.read_bytes()
-    for damaged in (b"", bytes(len(intact)), intact.replace(b": 2", b": 3")):
-        path.write_bytes(damaged)
+    for damaged in (b"", bytes(len(intact)), intact.replace(b": 2", b": 3"), None):
+        if damaged is None:
+            path.unlink()
+        else:
+            path.write_bytes(damaged)
         assert read_membership(directory) == member
         keep_membership_copy(directory)
         assert path.read_bytes() == intact

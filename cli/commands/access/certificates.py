@@ -294,9 +294,11 @@ async def rollover(
 
 def _is_of_node(folder: CertificateFolder) -> bool:
     """Whether a node of a cluster made with --secure keeps the folder."""
-    from kraft.server.config.start import MEMBERSHIP_FILE
+    from kraft.server.config.start import MEMBERSHIP_FILE, identity_exists
 
-    return any((path.parent / MEMBERSHIP_FILE).exists() for path in (folder.path, folder.path.resolve()))
+    return any(
+        identity_exists(path.parent / MEMBERSHIP_FILE) for path in (folder.path, folder.path.resolve())
+    )
 
 
 def _pause(folder: CertificateFolder, wait: str | None) -> timedelta:

@@ -29,6 +29,7 @@ from kraft.launch.local_cluster import HOST, ClusterPlan, LocalCluster, NodePlan
 from kraft.process.random_ids import random_id
 from kraft.server.config import ConfigError, SecurityProtocol
 from kraft.server.config.model import ANONYMOUS_ACCESS, ANONYMOUS_USERS
+from kraft.server.config.start import identity_exists
 from kraft.server.config.values import parse_items
 from logstore.checkpoints import META_PROPERTIES
 from metadata.configs.foreign_keys import listener_key_name
@@ -285,7 +286,7 @@ class ClusterDraft:
         users = {(user.name, user.mechanism): user for user in self._users}.values()
         for node in plan.nodes:
             home = plan.log_dirs(node)[0]
-            if users and node.votes and not (home / META_PROPERTIES).exists():
+            if users and node.votes and not identity_exists(home / META_PROPERTIES):
                 write_initial_users(home, users)
 
 

@@ -16,6 +16,7 @@ from cli.run import check_directories
 from kraft.process.complaints import FAILURE, complain
 from kraft.process.random_ids import random_id
 from kraft.server.config import ConfigError, Setting, build_config
+from kraft.server.config.start import identity_exists
 from kraft.server.data_directories import FormatError, directories_of
 
 
@@ -70,7 +71,7 @@ def _format(options: argparse.Namespace) -> list[str]:
             "--standalone: the settings name other controllers. Set KAFKA_CONTROLLER_QUORUM_STANDALONE=true."
         )
     if options.ignore_formatted and all(
-        os.path.exists(f"{directory}/meta.properties") for directory in directories_of(config)
+        identity_exists(f"{directory}/meta.properties") for directory in directories_of(config)
     ):
         return ["All of the log directories are already formatted."]
     users = [parse_credential(credential) for credential in options.add_scram]

@@ -29,7 +29,7 @@ from kraft.server.config import (
 from kraft.server.config.machine import is_own_host
 from kraft.server.config.network import DEFAULT_NODE_PORT, inter_broker_name
 from kraft.server.config.setting import SettingSource
-from kraft.server.config.start import Start
+from kraft.server.config.start import Start, identity_exists
 from kraft.server.data_directories import FormatError, id_text
 from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.system.disks import open_storage
@@ -49,7 +49,7 @@ def form_cluster(node: ContainerNode, meeting: Meeting, stop: Callable[[ConfigEr
     alone = node_config(start)  # reports all mistakes before the broker registers
     stored = _read_seat(start)
     has_data = any(
-        os.path.exists(f"{directory}/{META_PROPERTIES}") for directory in (start.directory, *start.log_dirs)
+        identity_exists(f"{directory}/{META_PROPERTIES}") for directory in (start.directory, *start.log_dirs)
     )
     draft = Seat(
         secrets.token_hex(16), start.text("cluster.id") or id_text(uuid.uuid4().bytes), alone.node_id

@@ -18,6 +18,15 @@ MEMBERSHIP_FILE: Final = "membership.json"
 """In the metadata directory of each node that has founded or joined a cluster."""
 JOIN_VARIABLE: Final = "KRAFT_JOIN"
 PROCESS_PREFIX: Final = "process."
+IDENTITY_SUFFIXES: Final = ("", ".copy")
+"""An identity file counts as present while its copy is (see `logstore.identity_files`)."""
+
+
+def identity_exists(path: str | os.PathLike[str]) -> bool:
+    """As `os.path.exists`, for `meta.properties` and `membership.json`."""
+    return any(os.path.exists(f"{path}{suffix}") for suffix in IDENTITY_SUFFIXES)
+
+
 """With a number from 2 on: the folder of a further process in each data directory."""
 
 
@@ -57,13 +66,15 @@ class Start(msgspec.Struct, frozen=True):
     @property
     def has_membership(self) -> bool:
         """Whether the directory's node has founded or joined a cluster."""
-        return os.path.exists(f"{self.directory}/{MEMBERSHIP_FILE}")
+        return identity_exists(f"{self.directory}/{MEMBERSHIP_FILE}")
 
     @property
     def may_have_membership(self) -> bool:
         """Like `has_membership`, but also true if the disk cannot tell."""
         try:
-            return files.exists(f"{self.directory}/{MEMBERSHIP_FILE}")
+            return any(
+                files.exists(f"{self.directory}/{MEMBERSHIP_FILE}{suffix}") for suffix in IDENTITY_SUFFIXES
+            )
         except OSError:
             return True
 

@@ -11,6 +11,7 @@ from kraft.server.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from kraft.system import files
 from logstore.checkpoints import META_PROPERTIES, MetaProperties, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
+from logstore.identity_files import COPY
 
 _MAKE_DYNAMIC = "Start the node as before, run `kraft features upgrade kraft.version`, and then use --init."
 
@@ -62,4 +63,5 @@ def _has_followed(directory: str) -> bool:
     """Whether a broker has stored logs or metadata in the directory."""
     names = os.listdir(directory) if files.is_folder(directory) else []
     has_logs = any(name != LOG_DIRECTORY and name.rpartition("-")[2].isdecimal() for name in names)
-    return META_PROPERTIES in names and (has_logs or "cluster.properties" in names)
+    identities = {name.removesuffix(COPY) for name in names}
+    return META_PROPERTIES in identities and (has_logs or "cluster.properties" in identities)

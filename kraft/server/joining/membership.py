@@ -1,5 +1,7 @@
 """The file with all that a founded or joined node needs for its next start."""
 
+import errno
+import os
 from pathlib import Path
 from typing import Final
 
@@ -68,23 +70,28 @@ def read_membership(directory: str) -> MembershipFile | None:
     """The stored membership, or None. Raises JoinError."""
     path = Path(directory, MEMBERSHIP_FILE)
     try:
-        return _parse(intact_text(_read(path), _read_copy(path), _parse))
-    except FileNotFoundError, NotADirectoryError:
-        return None
+        text = _read(path)
+        copy = _read(Path(f"{path}{COPY}")) if text is None else _read_copy(path)
+        intact = intact_text(text, copy, _parse)
+        return None if intact is None else _parse(intact)
     except OSError as error:
         raise JoinError(f"cannot read {path}: {error.strerror}. Check its owner and permissions.") from None
     except ValueError:
         raise JoinError(
-            f"{path}: is damaged. Remove the file, and start the node with --join and a current token. "
-            "The only node of a cluster starts with --init, and with --secure if it is secure."
+            f"{path}: is damaged. Remove the file and its {COPY}, and start the node with --join and a "
+            "current token. The only node of a cluster starts with --init, and with --secure if it is secure."
         ) from None
 
 
 def write_membership(directory: str, membership: MembershipFile) -> None:
     """Replace the file, which only its owner may read. Raises OSError."""
     text = msgspec.json.format(msgspec.json.encode(membership)).decode()
-    Path(directory, MEMBERSHIP_FILE + COPY).unlink(missing_ok=True)
-    replace_file(Path(directory, MEMBERSHIP_FILE), text + "\n")
+    path = Path(directory, MEMBERSHIP_FILE)
+    copy = Path(f"{path}{COPY}")
+    if copy.exists() and not path.exists():  # a crash must leave one of the two
+        replace_file(path, text + "\n")
+    copy.unlink(missing_ok=True)
+    replace_file(path, text + "\n")
 
 
 def keep_membership_copy(directory: str) -> None:
@@ -92,16 +99,21 @@ def keep_membership_copy(directory: str) -> None:
     path = Path(directory, MEMBERSHIP_FILE)
     text = _read(path)
     copy = _read_copy(path)
-    if (intact := intact_text(text, copy, _parse)) != text:
+    if not (intact := intact_text(text, copy, _parse)):
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
+    if intact != text:
         replace_file(path, intact)
         Events("node").warning("identity.repaired", file=str(path))
-    elif copy != copy_of(text):
-        replace_file(Path(f"{path}{COPY}"), copy_of(text))
+    elif copy != copy_of(intact):
+        replace_file(Path(f"{path}{COPY}"), copy_of(intact))
 
 
-def _read(path: Path) -> str:
-    with path.open(encoding="utf-8", errors="replace") as file:
-        return file.read(_MAX_FILE_BYTES)
+def _read(path: Path) -> str | None:
+    try:
+        with path.open(encoding="utf-8", errors="replace") as file:
+            return file.read(_MAX_FILE_BYTES)
+    except FileNotFoundError, NotADirectoryError:
+        return None
 
 
 def _read_copy(path: Path) -> str | None:

@@ -6,6 +6,7 @@ import sys
 from kraft.server.system.node_storage import NodeStorage
 from logstore.checkpoints import META_PROPERTIES
 from logstore.disk.storage import LocalStorage, MakeRoom, Storage, StorageError
+from logstore.identity_files import COPY
 from metadata.controller.topics.topic_names import NameRules
 
 
@@ -34,7 +35,8 @@ def name_rules(storage: Storage, directory: str) -> NameRules:
     WSL shares with Windows.
     """
     try:
-        ignores_case = storage.exists(f"{directory}/{META_PROPERTIES.upper()}")
+        names = (META_PROPERTIES, META_PROPERTIES + COPY)
+        ignores_case = any(storage.exists(f"{directory}/{name.upper()}") for name in names)
     except StorageError:  # a failed directory must not stop the start, and gets the stricter rule
         ignores_case = True
     return NameRules(ignores_case=ignores_case, reserves_devices=storage.reserves_device_names)

@@ -9,6 +9,7 @@ from kraft.server.broker.disks.log_directories import LogDirectories
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from metadata.image import MetadataImage
+from metadata.levels import CLUSTER_VERSION, NEWEST_LEVEL
 from metadata.records import MetadataIdRecord, ProducerIdsRecord
 from metadata.replay import replay
 
@@ -51,6 +52,18 @@ def test_one_of_two_disks_is_enough_to_remember():
     storage.write_text_atomically(f"a/{METADATA_CHECKPOINT}", "")  # a power loss
     memory = start(storage).memory
     assert (memory.metadata_id, memory.next_producer_id) == (OURS, 1000)
+
+
+def test_missing_files_are_repaired_from_their_copies():
+    storage = new_storage()
+    current = replace(image(OURS, 1000), features={CLUSTER_VERSION: NEWEST_LEVEL})
+    start(storage).memory.record(current)
+    for directory in "ab":
+        storage.remove(f"{directory}/{CLUSTER_PROPERTIES}")
+    memory = start(storage).memory
+    assert memory.metadata_id == OURS
+    memory.record(current)
+    assert storage.exists(f"a/{CLUSTER_PROPERTIES}")
 
 
 def test_producer_ids_never_go_back():

@@ -17,7 +17,7 @@ from uuid import UUID
 from kraft.process.events import Events
 from logstore.checkpoints import CorruptCheckpointError, decode_entries, encode_entries
 from logstore.disk.storage import Storage, StorageError, StorageFullError
-from logstore.identity_files import intact_text, keep_copy, read_copy, write_identity
+from logstore.identity_files import keep_copy, read_identity_text, write_identity
 from metadata.image import NO_METADATA_ID, MetadataImage, TopicsImage
 from metadata.levels import Level, allows
 
@@ -35,7 +35,7 @@ class ClusterMemory:
     def __init__(self, storage: Storage, paths: Sequence[str], *, holds_logs: bool) -> None:
         """Read the files. `holds_logs` says whether any log exists.
 
-        Logs without `cluster.properties` come from a release without metadata ids.
+        Logs without `cluster.properties` and its copy come from a release without metadata ids.
         """
         self._storage = storage
         self._paths = tuple(paths)
@@ -57,9 +57,7 @@ class ClusterMemory:
 
     def _read(self, path: str) -> None:
         file = f"{path}/{CLUSTER_PROPERTIES}"
-        text = self._storage.read_text(file)
-        if text is not None:
-            text = intact_text(text, read_copy(self._storage, file), _parse)
+        text = read_identity_text(self._storage, file, _parse)
         if text is not None and text.startswith(_METADATA_ID):
             try:
                 self.metadata_id = _parse(text)
