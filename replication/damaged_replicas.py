@@ -17,7 +17,7 @@ Each fetch states the follower's health. Such a replica still takes new records,
   ISR without it, and the hand-over ends the batch.
 """
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import Log
 from replication.fetches.fetch_messages import ReplicaHealth
 from replication.isr import CommittedIsr
@@ -72,10 +72,27 @@ def is_stuck_at_uncommitted(leader: LeaderRole, log: Log, follower_id: int) -> b
     return False
 
 
+def check_follower_is_dispensable(
+    leader: LeaderRole, log: Log, follower_id: int, broker_epoch: int, end: int
+) -> None:
+    """Let a follower whose log ends at `end` be emptied only once this log is verified up to there.
+
+    Until then the follower keeps its log, from which the leader repairs its own damage. If that repair fails,
+    the follower goes on waiting: a new copy could not pass the damage either. The follower may have been away
+    for long, so no earlier verification counts. Raises KafkaError OFFSET_NOT_AVAILABLE.
+    """
+    progress = leader.followers[follower_id]
+    if progress.verified_for != (broker_epoch, end):
+        progress.verified_for = broker_epoch, end
+        log.integrity.demand_verification(end)
+    if not log.integrity.is_verified_below(end):
+        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE)
+
+
 def awaits_new_copy(leader: LeaderRole, log: Log, follower_id: int) -> bool:
     """Whether a follower is beyond repair, and the leader has found its own log intact since."""
     is_beyond_repair = bool(leader.damaged.get(follower_id, 0) & ReplicaHealth.BEYOND_REPAIR)
-    return is_beyond_repair and not log.integrity.is_suspect
+    return is_beyond_repair and log.integrity.is_verified_below(log.end_offset)
 
 
 def should_stay_out(leader: LeaderRole, log: Log, follower_id: int) -> bool:

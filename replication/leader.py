@@ -38,6 +38,8 @@ class FollowerProgress:
         """The last fetch was caught up, and copying has not paused since."""
         self.purges = -1
         """The log's purge count at the last fetch (see `missed_purges`)."""
+        self.verified_for: tuple[int, int] | None = None
+        """The broker epoch and the log end of the follower for which this leader has had its log verified."""
         self.has_consumers = False
         """The leader has sent a consumer to this follower."""
         self.sent_offset = -1

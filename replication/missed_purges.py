@@ -7,7 +7,8 @@ for "a" at offset 9, compacts, and purges the tombstone. If the follower went on
 
 - A leader purges nothing that a live follower still has to copy.
 - A follower that ends below the leader's purges is copied anew, unless this leader has sent that follower
-  everything since its log was empty, without a purge meanwhile.
+  everything since its log was empty, without a purge meanwhile. The leader first verifies its own copy of
+  that follower's range (see `damaged_replicas`).
 - A follower takes over the leader's purge offset with the records, because the follower may lead later.
 """
 

@@ -22,6 +22,7 @@ from logstore.preparation import LongPreparation
 from metadata.image import PartitionImage
 from replication.activity import PartitionActivity
 from replication.damaged_replicas import (
+    check_follower_is_dispensable,
     damaged_to_drop,
     is_barred,
     is_stuck_at_uncommitted,
@@ -532,7 +533,7 @@ class LocalReplica:
             is_newly_beyond_repair = health & ~before & ReplicaHealth.BEYOND_REPAIR
             if is_newly_beyond_repair and broker_id != self.local_id:
                 # The follower may have the last good copy of a batch, so this log is verified first.
-                self.log.integrity.mark_all_unchecked()
+                self.log.integrity.demand_verification(self.log.end_offset)
         leaving = damaged_to_drop(leader, self.log, self.settings.min_insync_replicas)
         self.propose_to_remove(leader, leaving, now)
 
@@ -574,7 +575,8 @@ class LocalReplica:
         result is the diverging epoch (KIP-595).
 
         Raises KafkaError NOT_LEADER_OR_FOLLOWER (also for a non-replica or an old incarnation),
-        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE, OFFSET_MOVED_TO_TIERED_STORAGE.
+        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE, OFFSET_MOVED_TO_TIERED_STORAGE,
+        OFFSET_NOT_AVAILABLE.
         """
         leader = self.leads()
         if claimed_epoch != leader.epoch:
@@ -609,6 +611,7 @@ class LocalReplica:
         compaction = log.compaction
         is_behind_purges = has_records and 0 < offset < compaction.purged_to
         if is_behind_purges and has_missed_purges(leader, log, follower_id, broker_epoch):
+            check_follower_is_dispensable(leader, log, follower_id, broker_epoch, offset)
             return COPY_ANEW  # compaction has removed tombstones that the follower never got
 
         # The logs agree, so the fetch counts as an acknowledgement.

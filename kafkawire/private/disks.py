@@ -42,7 +42,8 @@ class ReplicaName(msgspec.Struct, frozen=True):
 
 
 class DamagedRange(msgspec.Struct, frozen=True):
-    """The offsets from `start` and before `end`. Unless it `is_located`, the range is only a first hint.
+    """The offsets from `start` and before `end`. The range is only a first hint, unless it `is_located`: its
+    extent is known, and a repair has searched for a copy.
 
     A range `is_refused` if all other replicas have answered its last repair, and none had a copy that fits.
     """

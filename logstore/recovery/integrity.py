@@ -50,6 +50,8 @@ class Integrity:
         self._end_when_aged = content.end_offset
         self._suspects = content.segments.files.suspects
         self._with_damage: list[Segment] = []
+        self._demanded: set[Segment] = set()
+        """The unchecked segments for whose verification another replica waits."""
         self._retractions = 0
         """Counts the calls of `verify_again`, which void the findings of a running verification."""
         self.refresh()
@@ -135,6 +137,7 @@ class Integrity:
             self.unchecked = {
                 segment: source for segment, source in self.unchecked.items() if segment in present
             }
+            self._demanded &= present
         self.fresh_from = min(self.fresh_from, content.end_offset)
         self._end_when_aged = min(self._end_when_aged, content.end_offset)
         for segment in self._with_damage:
@@ -319,6 +322,31 @@ class Integrity:
         self._doubt()
         self.end_freshness()
 
+    def demand_verification(self, end: int) -> None:
+        """Have the batches below `end` verified at once, since another replica is to give up its copies."""
+        segments = self._content.segments.all
+        wanted = [segment for segment in segments if segment.base_offset < end]
+        waiting = self.unchecked
+        self.unchecked = {}
+        self._mark_unchecked(wanted, Source.MEDIUM)
+        self.unchecked |= waiting
+        self._demanded.update(segment for segment in wanted if segment in self.unchecked)
+        self._doubt()
+        self.end_freshness()
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a verification that was demanded has yet to end."""
+        return bool(self._demanded)
+
+    def is_verified_below(self, end: int) -> bool:
+        """Whether the demanded verifications have ended, and no segment below `end` is damaged or doubted."""
+        if self._demanded or self._content.is_barred:
+            return False
+        reported = [segment for segment, source in self.unchecked.items() if source is Source.CACHE]
+        is_doubted = any(segment.base_offset < end for segment in (*reported, *self._with_damage))
+        return not is_doubted and not self._suspects
+
     def verify_again(self, segment: Segment) -> None:
         """Forget a segment's damage, whose cause lay in another file, and have the segment verified."""
         segment.damage = []
@@ -402,6 +430,7 @@ class Integrity:
                 return
         if self.unchecked.get(segment) is source:
             del self.unchecked[segment]
+            self._demanded.discard(segment)
         # The earlier findings stay where this walk has none: the cache may hide what the medium has lost.
         for old in segment.damage:
             is_explained = source is Source.CACHE and old in unlocated

@@ -266,7 +266,7 @@ class LogLoader:
                     segment.entries.remove_outdated()
 
     def _are_epochs_wrong(self, synced: int) -> bool:
-        """Whether the batches refute the checkpoint. One from Apache Kafka has no checksum, and may be corrupt."""
+        """Whether the batches refute the checkpoint. Without a checksum, it may also be corrupt."""
         facts = self._facts
         loaded = self._log.inherited
         others = self._segments[len(loaded) :]
@@ -301,7 +301,7 @@ class LogLoader:
     def _confirm_last_aborts(self) -> bool:
         """As `_confirm_aborts` for the last segment, which no manifest describes.
 
-        Only a log with transactional producers pays for that at its start. The verification covers the others.
+        Only a log with transactional producers pays for that at its start. The verification covers the rest.
         """
         last = self._segments[-1]
         has_markers = any(producer.coordinator_epoch != NO_EPOCH for producer in self._log.producers)

@@ -59,7 +59,7 @@ class Wanted:
     """A request for the batches from `offset` on, and before `up_to`.
 
     Only a source that has the batch of `proof`, an offset with its leader epoch, is known to have this log's
-    history. `takes` judges the first batch of an offer.
+    history. `takes` judges the first batch of an offer. `entry` is the header of the first batch, if known.
     """
 
     def __init__(
@@ -70,7 +70,9 @@ class Wanted:
         proof: tuple[int, int] | None = None,
         *,
         takes_gap: bool = False,
+        entry: BatchHeader | None = None,
     ) -> None:
+        self.entry = entry
         self.offset = offset
         self.up_to = up_to
         self.proof = proof
@@ -350,7 +352,8 @@ class _Repair:
             self._copies.popleft()
         if is_proof_needed or not (self._copies and takes(read_header(self._copies[0]))):
             proof = (later[0].start_offset, later[0].epoch) if is_proof_needed else None
-            wanted = Wanted(offset, self._up_to, takes, proof)
+            entry = found.header if isinstance(found, Batch) and found.has_entry else None
+            wanted = Wanted(offset, self._up_to, takes, proof, entry=entry)
             yield wanted
             self._copies = wanted.batches
         if self._copies and is_wider_discard(empty := read_header(self._copies[0])):

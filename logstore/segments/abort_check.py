@@ -11,7 +11,7 @@ from logstore.segments.walk import Batch, Found
 
 
 class AbortCheck:
-    """Takes the findings of a walk through the whole segment, which begins right after this object's creation.
+    """Takes the findings of a walk through the whole segment. The walk begins without a pause.
 
     `may_lack_aborts` is only a suspicion, which a replay settles. A transaction without records needs no
     place in the index, and the segment alone does not show which transactions are open at its start.

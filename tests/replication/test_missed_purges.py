@@ -10,6 +10,7 @@ from logstore.steps import run
 from metadata.controller.commands.all_commands import ElectionType, ElectLeaders, RequestedPartition
 from replication.missed_purges import purge_limit
 from tests.replication.conftest import WALL_MS, Bench
+from tests.rotten_logs import repair_all, verify_all
 
 CURRENT = {b"kept": b"1", b"last": b"1"}
 
@@ -102,12 +103,34 @@ def catch_up(bench, follower: int, leader: int) -> None:
     for _ in range(16):
         bench.now += 1
         bench.fetch(follower, leader)
+        verify_all(bench.partition(leader).log, run)
     assert bench.partition(follower).log.end_offset == bench.partition(leader).log.end_offset
 
 
 def test_a_replica_that_was_away_during_a_purge_is_copied_anew(away):
     purge(away, 1)
     come_back(away, 3)
+    catch_up(away, 3, 1)
+    assert table(away, 3) == table(away, 1) == CURRENT
+
+
+@pytest.mark.parametrize("is_noticed", [False, True])
+def test_a_replica_that_was_away_is_not_emptied_before_its_leader_is_repaired(away, is_noticed):
+    purge(away, 1)
+    leader = away.partition(1).log
+    verify_all(leader, run)
+    kept = leader.read(1, 1, up_to=leader.end_offset)
+    away.brokers[1].host.storage.flip_bit(kept.file.path, 8 * (kept.position + kept.size - 2))
+    if is_noticed:
+        leader.integrity.mark_all_unchecked()
+        verify_all(leader, run)
+    come_back(away, 3)
+    for _ in range(8):
+        away.now += 1
+        away.fetch(3, 1)
+        verify_all(leader, run)
+    assert (away.brokers[3].truncated, away.partition(3).log.end_offset) == ([], 2)
+    repair_all(leader, away.partition(3).log, run)
     catch_up(away, 3, 1)
     assert table(away, 3) == table(away, 1) == CURRENT
 
@@ -154,6 +177,7 @@ def test_a_copy_continues_while_the_leader_cleans(away):
     for _ in range(20):
         away.now += 1
         away.fetch(3, 1, max_bytes=1)
+        verify_all(away.partition(1).log, run)
         purge(away, 1)
     assert (table(away, 3), len(away.brokers[3].truncated)) == (CURRENT, 1)
 

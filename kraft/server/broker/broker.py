@@ -55,6 +55,7 @@ from kraft.server.broker.disks.log_eraser import LogEraser
 from kraft.server.broker.disks.log_moves import LogMoves
 from kraft.server.broker.disks.log_scrubber import LogScrubber, ScrubberSettings
 from kraft.server.broker.disks.log_syncs import LogSyncs
+from kraft.server.broker.disks.set_aside_copies import SetAsideCopies
 from kraft.server.broker.disks.stalls import StallDetector
 from kraft.server.broker.disks.stray_expiry import StrayRemoval
 from kraft.server.broker.disks.watched_loads import WatchedLoads
@@ -214,6 +215,7 @@ def _maintenance(
         settings=ScrubberSettings.of(configuration),
         on_repaired=cleaner.retry,
         on_failure=base.on_failure,
+        set_aside=SetAsideCopies(base.directories),
     )
     return _Maintenance(
         durability, cleaner, scrubber, _log_moves(base), EarlyWriteBack(base.directories, syncs)

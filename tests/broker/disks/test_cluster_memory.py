@@ -3,6 +3,8 @@
 import random
 from uuid import UUID
 
+from msgspec.structs import replace
+
 from kraft.process.clock import SystemClock
 from kraft.server.broker.disks.cluster_memory import CLUSTER_PROPERTIES, METADATA_CHECKPOINT
 from kraft.server.broker.disks.log_directories import LogDirectories

@@ -13,8 +13,11 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
+from kraft.process.clock import SystemClock
 from kraft.server.broker.disks import log_scrubber
+from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_scrubber import MAX_RETRY_AFTER, RETRY_AFTER, LogScrubber, ScrubberSettings
+from kraft.server.broker.disks.set_aside_copies import SetAsideCopies
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
@@ -32,6 +35,12 @@ KEY = (bytes(15) + b"\x01", 0)
 US = 1
 OTHER = 2
 THIRD = 3
+
+
+def without_strays() -> SetAsideCopies:
+    storage = MemoryStorage(random.Random(0))
+    storage.make_directory("/data")
+    return SetAsideCopies(LogDirectories(storage, ["/data"], SystemClock()))
 
 
 class Clock:
@@ -126,7 +135,9 @@ async def test_refused_repairs_back_off(monkeypatch: pytest.MonkeyPatch) -> None
     peer_of: Any = peers.get
     failures: list[BaseException] = []
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
-    scrubber = LogScrubber(here, here, peer_of, clock, settings, lambda _: None, failures.append)
+    scrubber = LogScrubber(
+        here, here, peer_of, clock, settings, lambda _: None, failures.append, without_strays()
+    )
     async with asyncio.timeout(10), running(scrubber.run()):
         for peer in peers.values():
             await peer.done.wait()
@@ -149,7 +160,9 @@ async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:
 
     here: Any = Many()
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
-    scrubber = LogScrubber(here, here, lambda _: None, Clock(), settings, lambda _: None, lambda _: None)
+    scrubber = LogScrubber(
+        here, here, lambda _: None, Clock(), settings, lambda _: None, lambda _: None, without_strays()
+    )
     async with running(scrubber.run()):
         await asyncio.sleep(0)
         assert 0 < next(visits) <= 2000
@@ -251,7 +264,7 @@ class TwoLogs(DamagedBroker):
 def scrubber_of(here: Any, peer: Refusing, clock: Clock, bytes_per_second: float = math.inf) -> LogScrubber:
     peer_of: Any = {OTHER: peer}.get
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=bytes_per_second)
-    return LogScrubber(here, here, peer_of, clock, settings, lambda _: None, lambda _: None)
+    return LogScrubber(here, here, peer_of, clock, settings, lambda _: None, lambda _: None, without_strays())
 
 
 async def test_a_long_log_does_not_hold_up_the_verification_of_others(
@@ -317,7 +330,9 @@ async def test_a_log_without_sources_recovers_from_failed_reads(monkeypatch: pyt
     storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)  # intact again
     storage.fail_reads(1000, path=".log")
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
-    scrubber = LogScrubber(here, here, lambda _: None, Clock(), settings, lambda _: None, pytest.fail)
+    scrubber = LogScrubber(
+        here, here, lambda _: None, Clock(), settings, lambda _: None, pytest.fail, without_strays()
+    )
     async with asyncio.timeout(10), running(scrubber.run()):
         await has_recovered.wait()
     assert not here.partition.log.integrity.damaged

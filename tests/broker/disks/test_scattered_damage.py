@@ -9,7 +9,9 @@ import pytest
 
 from kafkawire.records import headers
 from kraft.process.clock import SystemClock
+from kraft.server.broker.disks.log_directories import LogDirectories
 from kraft.server.broker.disks.log_repairs import LogRepairs
+from kraft.server.broker.disks.set_aside_copies import SET_ASIDE, SetAsideCopies
 from kraft.server.broker.replication.replica_copies import CopyServer
 from kraft.server.transport.messages import CallResult
 from logstore.config import LogConfig
@@ -44,6 +46,7 @@ class Broker:
             topics=SimpleNamespace(partition=lambda *_: PartitionImage(ids, ids, 0, 0, 0))
         )
         self.barred_winners = {}
+        self.set_aside = SetAsideCopies(LogDirectories(replica.storage, ["/data"], SystemClock()))
 
     def __iter__(self) -> Iterator[LocalReplica]:
         return iter((self.partition,))
@@ -54,8 +57,11 @@ class Broker:
     def resume_unbarred(self, partition: LocalReplica) -> None:
         assert partition not in self.barred_winners
 
-    async def call(self, _method: str, value: Any, *, timeout: float) -> CallResult:
+    async def call(self, method: str, value: Any, *, timeout: float) -> CallResult:
         await asyncio.sleep(0)
+        if method == SET_ASIDE:
+            reply = await self.set_aside.answer(None, value)
+            return CallResult(reply.value, b"".join(reply.payload))
         here: Any = self
         reply = CopyServer(here, pytest.fail).copy(here, value)
         return CallResult(reply.value, b"".join(each.bytes() for each in reply.payload))
@@ -79,7 +85,7 @@ async def repaired(damage: Sequence[Sequence[int]], byte: int, **settings) -> li
     brokers: dict[int, Any] = {each: Broker(each, replicas[each], ids) for each in ids}
     for broker_id, here in brokers.items():
         others = {each: peer for each, peer in brokers.items() if each != broker_id}
-        await LogRepairs(here, here, others.get, SystemClock()).repair(here.partition)
+        await LogRepairs(here, here, others.get, SystemClock(), here.set_aside).repair(here.partition)
     whole = [each.log for each in brokers.values() if not each.log.integrity.damaged]
     for log in whole:
         assert (batches_of(log), log.aborted_transactions(0, log.end_offset)) == expected

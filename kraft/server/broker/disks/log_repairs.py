@@ -14,12 +14,15 @@ from kafkawire.records import read_header
 from kafkawire.steps import Done, advance
 from kraft.process.clock import Clock
 from kraft.process.events import Events
+from kraft.server.broker.disks.set_aside_copies import SetAsideCopies, SetAsideSearch
+from kraft.server.broker.disks.truncated_records import MAX_BYTES_PER_COPY
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.replication.replica_copies import COPY, CopyReply, CopyRequest
 from kraft.server.stepping.log_waits import until_ready
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
 from kraft.server.transport.errors import PeerError
+from logstore.log import Log
 from logstore.recovery.repair import NOTHING, RepairAborted, RepairSteps, Wanted
 from logstore.segments.damage import Damage
 from logstore.steps import LogStep
@@ -37,12 +40,25 @@ class _Copy(NamedTuple):
     records: Buffer
 
 
+class _Piece(NamedTuple):
+    """Bytes of a log, which complete its offsets below `end`."""
+
+    data: Buffer
+    end: int
+
+
 class LogRepairs:
     """Makes one attempt at a log's repair at a time."""
 
     def __init__(
-        self, replicas: Replicas, metadata: MetadataCache, peer_of: Callable[[int], Peer | None], clock: Clock
+        self,
+        replicas: Replicas,
+        metadata: MetadataCache,
+        peer_of: Callable[[int], Peer | None],
+        clock: Clock,
+        set_aside: SetAsideCopies,
     ) -> None:
+        self._set_aside = set_aside
         self._replicas = replicas
         self._metadata = metadata
         self._peer_of = peer_of
@@ -52,6 +68,8 @@ class LogRepairs:
         """Whether a source of the present attempt has failed without telling what it has."""
         self.refused: dict[TopicIdPartition, list[Damage]] = {}
         """The damage for which every other replica has answered the last attempt, and none had a copy."""
+        self.searched: dict[TopicIdPartition, list[Damage]] = {}
+        """The damage for which the last attempt has looked at the stray logs of the reachable replicas."""
 
     def sources(self, partition: LocalReplica) -> dict[int, Peer]:
         """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
@@ -78,6 +96,7 @@ class LogRepairs:
         for base_offset in log.integrity.damaged:
             steps = log.repair_segment(base_offset, CHUNK, given_up)
             has_progressed |= await self._run(partition, steps, self.sources(partition), base_offset)
+        self.searched[partition.key] = wanted
         if log.view.is_compacted:
             for source, peer in self.sources(partition).items():
                 if log.integrity.ranges and not has_progressed:
@@ -90,6 +109,19 @@ class LogRepairs:
         await spread(log.lift_bar(), self._clock, check=partial(self._check_exists, partition))
         self._replicas.resume_unbarred(partition)
         return has_progressed or (was_barred and not log.is_barred)
+
+    async def keep_before_discard(self, partition: LocalReplica, offsets: range) -> None:
+        """Set aside this log's bytes of the offsets, and the batches that other replicas have there.
+
+        A follower's batches may not fit into this log, and the follower loses them after the discard.
+        Raises StorageError.
+        """
+        await self._set_aside.keep(partition, offsets, _damaged_bytes(partition.log, offsets))
+        for peer in self.sources(partition).values():
+            offset = offsets.start
+            while pieces := await _pieces_from(partition, peer, offset, offsets.stop):
+                await self._set_aside.keep(partition, range(offset, pieces[-1].end), iter(pieces))
+                offset = pieces[-1].end
 
     def _check_exists(self, partition: LocalReplica) -> None:
         if self._replicas.by_key(partition.key) is not partition:
@@ -108,6 +140,7 @@ class LogRepairs:
 
         first_source: int | None = None
         refusals: dict[int, str] = {}
+        strays = SetAsideSearch(partition, self._set_aside, sources)
         with contextlib.closing(steps):
             while True:
                 self._check_exists(partition)
@@ -115,6 +148,9 @@ class LogRepairs:
                 if not isinstance(outcome := stop.pop(), Wanted):
                     break
                 source = await self._answer(partition, outcome, sources, refusals)
+                if source is None:
+                    source = await strays.answer(outcome)
+                    self._has_open_question |= strays.has_failed
                 first_source = source if first_source is None else first_source
         for source, reason in refusals.items():
             self._events.info("log.copy_refused", **name_of(partition), source=source, reason=reason)
@@ -187,6 +223,42 @@ class LogRepairs:
 async def _copy(partition: LocalReplica, peer: Peer, offset: int, up_to: int) -> _Copy:
     result = await peer.call(COPY, list(CopyRequest(*partition.key, offset, up_to)), timeout=_COPY_TIMEOUT)
     return _Copy(CopyReply.from_wire(result.value), result.payload)
+
+
+async def _pieces_from(partition: LocalReplica, peer: Peer, offset: int, up_to: int) -> list[_Piece]:
+    """A replica's batches from `offset` on, up to its first refusal or the size of one copy."""
+    pieces: list[_Piece] = []
+    size = 0
+    with contextlib.suppress(KafkaError, PeerError):
+        while offset < up_to and size < MAX_BYTES_PER_COPY:
+            reply, records = await _copy(partition, peer, offset, up_to)
+            if reply.next_offset <= offset:
+                break
+            offset = reply.next_offset
+            size += len(records)
+            if records:
+                pieces.append(_Piece(bytes(records), offset))
+    return pieces
+
+
+def _damaged_bytes(log: Log, offsets: range) -> Iterator[_Piece]:
+    """The remains of the damaged batches in `offsets`, for any thread to read. Raises StorageError."""
+    dropped = Damage(offsets.start, offsets.stop)
+    readers = [
+        (damage, log.view.segment_at(damage.start).file.reader())
+        for damage in log.integrity.ranges
+        if damage.overlaps(dropped)
+    ]
+
+    def pieces() -> Iterator[_Piece]:
+        for damage, read_at in readers:
+            for position in range(damage.position, damage.end_position, CHUNK):
+                end = min(position + CHUNK, damage.end_position)
+                data = read_at(position, end - position)
+                if data:
+                    yield _Piece(data, damage.end if end == damage.end_position else damage.start)
+
+    return pieces()
 
 
 async def _has_batch(partition: LocalReplica, peer: Peer, offset: int, epoch: int) -> bool:

@@ -23,12 +23,14 @@ from kraft.process.clock import Clock
 from kraft.process.events import Events
 from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.log_repairs import CHUNK, LogRepairs, name_of
+from kraft.server.broker.disks.set_aside_copies import SET_ASIDE, SetAsideCopies
 from kraft.server.broker.metadata.cache import MetadataCache
 from kraft.server.broker.part import Part, Stage
 from kraft.server.stepping.budgets import LOGS_PER_INTERVAL, LOGS_PER_STEP
 from kraft.server.stepping.pace import in_turns
 from kraft.server.stepping.spread import spread
 from kraft.server.transport.client.client import Peer
+from kraft.server.transport.server.handlers import Handlers
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.recovery.repair import RepairAborted, RepairTooLarge
 from logstore.segments.damage import Damage
@@ -89,9 +91,13 @@ class LogScrubber(Part):
         settings: ScrubberSettings,
         on_repaired: Callable[[LocalReplica], None],
         on_failure: Callable[[BaseException], None],
+        set_aside: SetAsideCopies,
     ) -> None:
         self._replicas = replicas
-        self._repairs = LogRepairs(replicas, metadata, peer_of, clock)
+        self._repairs = LogRepairs(replicas, metadata, peer_of, clock, set_aside)
+        self._awaited: set[TopicIdPartition] = set()
+        """The logs for whose verification a follower waits. While there are any, nothing is throttled."""
+        self._set_aside = set_aside
         self._repairing = asyncio.Lock()
         self._clock = clock
         self._settings = settings
@@ -115,6 +121,10 @@ class LogScrubber(Part):
         self._surveyed = 0
         self._next_full_scrub = clock.monotonic() + settings.interval
         self._events = Events("log")
+
+    def register(self, handlers: Handlers) -> None:
+        """See `Part`."""
+        handlers.handle(SET_ASIDE, self._set_aside.answer)
 
     def replica_added(self, replica: LocalReplica) -> None:
         """See `Part`."""
@@ -147,8 +157,9 @@ class LogScrubber(Part):
             keys = {partition.key for partition in self._damaged}
             self._retry_at = {key: at for key, at in self._retry_at.items() if key in keys}
             self._refusals = {key: count for key, count in self._refusals.items() if key in keys}
-            for key in self._repairs.refused.keys() - keys:
-                del self._repairs.refused[key]
+            for outcomes in (self._repairs.refused, self._repairs.searched):
+                for key in outcomes.keys() - keys:
+                    del outcomes[key]
             self._reported = {report for report in self._reported if report[0] in keys}
             if keys:
                 self._has_damaged.set()
@@ -224,9 +235,12 @@ class LogScrubber(Part):
     def _queue(self, partition: LocalReplica) -> None:
         """Let a log wait for its next verification, if it needs one."""
         integrity = partition.log.integrity
+        self._awaited.discard(partition.key)
         if not self._is_usable(partition) or not integrity.needs_scrub:
             integrity.is_in_doubt = False
             return
+        if integrity.is_awaited:
+            self._awaited.add(partition.key)
         if integrity.is_in_doubt:
             self._routine.pop(partition, None)
         (self._doubted if integrity.is_in_doubt else self._routine)[partition] = None
@@ -264,7 +278,10 @@ class LogScrubber(Part):
     async def _spread(self, partition: LocalReplica, steps: Iterable[LogStep]) -> None:
         with contextlib.suppress(RepairAborted, FileNotFoundError):
             check = partial(self._check_exists, partition)
-            await spread(steps, self._clock, lambda: self._settings.bytes_per_second, check)
+            await spread(steps, self._clock, self._bytes_per_second, check)
+
+    def _bytes_per_second(self) -> float:
+        return inf if self._awaited else self._settings.bytes_per_second
 
     def _check_exists(self, partition: LocalReplica) -> None:
         if self._replicas.by_key(partition.key) is not partition:
@@ -280,13 +297,20 @@ class LogScrubber(Part):
         """The ranges for which the last repair has heard all other replicas, and has got no copy."""
         return self._repairs.refused.get(partition.key, ())
 
+    def was_searched(self, partition: LocalReplica, damage: Damage) -> bool:
+        """Whether a repair has looked for a copy of this range, also in the stray logs."""
+        searched = self._repairs.searched.get(partition.key, ())
+        return any(tried.start <= damage.start and damage.end <= tried.end for tried in searched)
+
     async def give_up(self, partition: LocalReplica, offsets: range) -> None:
-        """Replace what no replica has of these damaged offsets by empty batches.
+        """Replace what no replica has of these damaged offsets by empty batches, and keep what is dropped.
 
         Raises KafkaError if some of the offsets are still damaged, StorageError.
         """
         async with self._repairing:
             with contextlib.suppress(RepairAborted, FileNotFoundError, StorageFullError):
+                await self._repairs.keep_before_discard(partition, offsets)
+                self._check_exists(partition)
                 await self._repairs.repair(partition, offsets)
         left = partition.log.integrity.next_damage(max(offsets.start, partition.log.local_start_offset))
         if left is not None and left.start < offsets.stop:

@@ -1,4 +1,4 @@
-"""Keeps a copy of the records that a truncation or a recovery removes, if they may be committed.
+"""Keeps a copy of the records that a truncation, a recovery or a discard removes, if they may be committed.
 
 The copy is a stray log `topic-partition.<topic id>.cut-stray` with one segment file. The directory has no
 file with a topic id, so no release takes it for a replica's log. An operator or an erasure ends the copy.
@@ -6,7 +6,7 @@ file with a topic id, so no release takes it for a replica's log. An operator or
 
 import contextlib
 from collections.abc import Generator, Iterator
-from itertools import count
+from itertools import chain, count, islice
 from typing import Final
 from uuid import UUID
 
@@ -63,14 +63,31 @@ class TruncatedRecords:
         for job in self._keep(directory, topic_id, offsets, ((batch.data, batch.end) for batch in rest)):
             job.sync()
 
+    def keep_discarded(self, directory: str, topic_id: UUID, offsets: range, rest: _Records) -> None:
+        """Copy what an operator's discard is about to drop, in a thread. Raises StorageError.
+
+        Only the disk limits such a copy.
+        """
+        if first := list(islice(rest, 1)):
+            room = self._spare_bytes(directory)
+            for job in self._keep_within(room, directory, topic_id, offsets, chain(first, rest), True):
+                job.sync()
+
     def _keep(
         self, log: str, topic_id: UUID, offsets: range, rest: _Records, *, is_ordered: bool = False
     ) -> Iterator[Syncable]:
-        kept_to = offsets.start
-        directory = ""
         sizes = [stray.size for stray in self._census.within(parent_of(log)) if stray.is_truncated_copy]
+        room = None
         if len(sizes) < MAX_COPIES:
             room = min(MAX_BYTES_PER_COPY, MAX_BYTES - sum(sizes), self._spare_bytes(log))
+        yield from self._keep_within(room, log, topic_id, offsets, rest, is_ordered)
+
+    def _keep_within(
+        self, room: int | None, log: str, topic_id: UUID, offsets: range, rest: _Records, is_ordered: bool
+    ) -> Iterator[Syncable]:
+        kept_to = offsets.start
+        directory = ""
+        if room is not None:
             with contextlib.suppress(StorageFullError):
                 directory, kept_to = yield from self._write(log, topic_id, kept_to, rest, room, is_ordered)
         topic, _, partition = log.rpartition("/")[2].rpartition("-")

@@ -28,10 +28,18 @@ async def describe_damage(context: BrokerContext, names: list[ReplicaName]) -> l
 def damage_of_replica(context: BrokerContext, name: ReplicaName, replica: LocalReplica) -> ReplicaDamage:
     """One item of the answer to DESCRIBE_DAMAGE."""
     log = replica.log
-    refused = set(context.scrubber.refused_damage(replica))
+    scrubber = context.scrubber
+    refused = set(scrubber.refused_damage(replica))
     listed = log.integrity.ranges[:MAX_LISTED_RANGES]
+    # A range that no repair has tried yet may have a copy in a stray log, so it must not count as lost.
     ranges = tuple(
-        DamagedRange(damage.start, damage.end, damage.is_located, damage in refused) for damage in listed
+        DamagedRange(
+            start=damage.start,
+            end=damage.end,
+            is_located=damage.is_located and scrubber.was_searched(replica, damage),
+            is_refused=damage in refused,
+        )
+        for damage in listed
     )
     is_verifying = bool(ranges) and any(segment.damage for segment in log.integrity.unchecked)
     return ReplicaDamage(name, log.end_offset, ranges, log.is_barred, is_verifying)
