@@ -174,6 +174,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     """The broker's clock; see `metadata.controller.clocks`."""
     disposable_log_dirs: tuple[UUID, ...] = ()
     """Those of `log_dirs` that end with the broker's container. No partition waits for their return."""
+    vanished_logs: bytes = b""
+    """The concatenated `name_digest` of each log that had synced records, and whose folder is gone."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):

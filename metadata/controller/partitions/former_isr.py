@@ -26,6 +26,8 @@ from metadata.records import FormerMember
 
 LOST: Final = (UUID(int=2),)
 """The log directories of a copy that is gone for good: Kafka's `DirectoryId.LOST`, which no broker has."""
+VANISHED: Final = (UUID(int=99),)
+"""Those of a last copy whose folder is gone. No broker has this id either, so the copy stays missing."""
 
 
 class Brokers(NamedTuple):

@@ -12,6 +12,10 @@ Each former ISR member is tied to the log directories in which its copy may lie.
   creates an empty log, which copies a leader's records but does not count in an election;
 - lost for good, if the directories are there without the log. So is a copy in a missing directory that the
   broker had registered as disposable.
+
+A partition's last copy is missing instead of lost if the broker knows that the log had synced records. Its
+folder was then removed, and only an operator may let an empty log take its place. A folder without synced
+records may simply not have survived a power loss.
 """
 
 from collections import Counter
@@ -27,6 +31,7 @@ from metadata.controller.decision import View, step_is_full
 from metadata.controller.partitions.bulk_changes import find_in_steps
 from metadata.controller.partitions.former_isr import (
     LOST,
+    VANISHED,
     brokers_of,
     has_directories,
     is_missing,
@@ -34,6 +39,7 @@ from metadata.controller.partitions.former_isr import (
 )
 from metadata.controller.partitions.partitions import remove_brokers
 from metadata.image import BrokerImage, PartitionImage, TopicImage
+from metadata.levels import Level, allows
 from metadata.partition_records import gathered
 from metadata.records import (
     BrokerRegistrationChangeRecord,
@@ -51,6 +57,15 @@ _Revise = Callable[[TopicImage, int, FormerMember | None], PartitionImage]
 def log_digest(topic_id: UUID, partition: int) -> bytes:
     """A short stand-in for a log's topic id and partition. Full ids could take megabytes."""
     return blake2b(b"%b%d" % (topic_id.bytes, partition), digest_size=_DIGEST_BYTES).digest()
+
+
+def name_digest(topic: str, partition: int) -> bytes:
+    """As `log_digest`, for a log of which only the name is left."""
+    return blake2b(f"{topic}-{partition}".encode(), digest_size=_DIGEST_BYTES).digest()
+
+
+def _split(digests: bytes) -> set[bytes]:
+    return {digests[start : start + _DIGEST_BYTES] for start in range(0, len(digests), _DIGEST_BYTES)}
 
 
 def offline_directories(previous: BrokerImage | None, command: RegisterBroker) -> tuple[UUID, ...]:
@@ -78,10 +93,8 @@ def note_missing_logs(
     before = () if previous is None else previous.all_log_dirs
     disposed = set() if previous is None else set(previous.disposable_log_dirs).difference(known)
     waiting: Counter[str] = Counter()
-    listed = {
-        directory: {digests[start : start + _DIGEST_BYTES] for start in range(0, len(digests), _DIGEST_BYTES)}
-        for directory, digests in zip(working, command.logs, strict=False)
-    }
+    listed = {directory: _split(digests) for directory, digests in zip(working, command.logs, strict=False)}
+    vanished = _split(command.vanished_logs) if allows(view.image, Level.SAFE_DEFAULTS) else set()
 
     def revise(topic: TopicImage, number: int, member: FormerMember | None) -> PartitionImage:
         partition = _with_offline(topic.partitions[number], broker_id, is_offline=False)
@@ -91,6 +104,13 @@ def note_missing_logs(
         tied = member.log_dirs
         showing = [directory for directory, digests in listed.items() if digest in digests]
         if has_directories(tied, working):
+            if (
+                not showing
+                and name_digest(topic.name, number) in vanished
+                and _is_last_copy(partition, member)
+            ):
+                waiting[topic.name] += 1
+                return _with_member(_not_eligible(partition, broker_id), FormerMember(broker_id, VANISHED))
             if not showing:
                 return _without_copy(partition, broker_id)
             has_one_copy = len(showing) == 1 and showing[0] in tied
@@ -123,6 +143,11 @@ def note_missing_logs(
     )
     view = yield from _revise_all(view, broker_id, selected, revise)
     return view, sum(count for name, count in waiting.items() if not view.rules(name).gives_up_missing)
+
+
+def _is_last_copy(partition: PartitionImage, member: FormerMember) -> bool:
+    copies = [former for former in partition.former_isr if former.log_dirs != LOST]
+    return not partition.isr and copies == [member]
 
 
 def _cannot_do_without(partition: PartitionImage, member: FormerMember) -> bool:

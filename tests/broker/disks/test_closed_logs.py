@@ -132,6 +132,13 @@ async def test_a_removed_log_is_not_reported_and_voids_the_clean_stop(stopped: W
     stopped.remove_directory(f"{ROOT}/t-0")
     directories = LogDirectories(stopped, [ROOT], SystemClock())
     assert (list(directories.resumable(ROOT)), directories.clean_epoch) == ([(TOPIC_ID, 1)], -1)
+    assert directories.vanished == [("t", 0)]
+
+
+@pytest.mark.parametrize("suffix", ["-delete", ".1-delete", "-stray"])
+async def test_a_log_that_the_broker_has_put_away_has_not_vanished(stopped: Watched, suffix: str) -> None:
+    stopped.rename(f"{ROOT}/t-0", f"{ROOT}/t-0.{TOPIC_ID.hex}{suffix}")
+    assert LogDirectories(stopped, [ROOT], SystemClock()).vanished == []
 
 
 async def test_a_log_from_a_backup_is_reported_until_the_controllers_know(stopped: Watched) -> None:

@@ -12,12 +12,15 @@ from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
     BrokerHeartbeat,
     ConfigAlteration,
+    ElectionType,
+    ElectLeaders,
     IncrementalAlterConfigs,
+    RequestedPartition,
     ShortenedLog,
     UnregisterBroker,
 )
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from metadata.controller.partitions.reported_logs import log_digest
+from metadata.controller.partitions.reported_logs import log_digest, name_digest
 from metadata.image import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from metadata.records import NO_LEADER, ConfigResourceType
 from metadata.snapshot import decode_snapshot, encode_snapshot
@@ -58,6 +61,26 @@ def test_the_only_replica_waits_through_any_restart_until_its_disk_is_back(clust
         assert reply.waiting_partitions == cluster.image.topics.leaderless_count == partitions
     reply = boot(cluster, 3, {cluster.disks[3][0]: everything})
     assert reply.waiting_partitions == cluster.image.topics.leaderless_count == 0
+
+
+def test_the_only_replica_whose_folder_has_vanished_leads_only_after_an_unclean_election(cluster):
+    cluster.create("t", (3,), (3,))
+    disk = cluster.disks[3][0]
+    reply = boot(cluster, 3, {disk: []}, vanished_logs=name_digest("t", 0))
+    assert reply.waiting_partitions == cluster.image.topics.leaderless_count == 1
+    reply = boot(cluster, 3, {disk: [0, 1]})  # the second process finds the empty log of the first
+    assert (reply.waiting_partitions, cluster.partition().leader) == (1, NO_LEADER)
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition("t", 0),)))
+    cluster.report_equal_logs()
+    assert cluster.partition().leader == 3
+
+
+def test_no_partition_waits_for_a_vanished_folder_beside_another_copy(cluster):
+    cluster.create("t", (1, 2))
+    cluster.fence(2, 1)
+    boot(cluster, 1, {cluster.disks[1][0]: []}, vanished_logs=name_digest("t", 0))
+    boot_with_disk(cluster, 2)
+    assert cluster.partition().leader == 2
 
 
 @pytest.mark.parametrize("order", list(permutations((1, 2, 3))))

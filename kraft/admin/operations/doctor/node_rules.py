@@ -210,7 +210,8 @@ def missing_disks(evidence: Evidence) -> Iterator[Finding]:
     summary = f"{counted(len(subjects), 'partition')} offline: a log directory of {brokers} is missing."
     advice = (
         "Mount the disk or correct log.dirs, and restart the broker: no record is then lost. "
-        "If the disk is gone, accept the loss of the records that only it had with an unclean election."
+        "If the disk is gone, accept the loss of the records that only it had with an unclean election. "
+        "If only a partition's folder was removed, put it back if you can, and then run that election too."
     )
     command = shell_safe(t"kraft elect --unclean {topic_flags(topics)}")
     yield Finding("disk-missing", "critical", summary, subjects, topics_advice(advice, topics), command)

@@ -147,7 +147,8 @@ class BrokerLifecycle:
                     "broker.log_dirs_missing",
                     directories=reply.missing_log_dirs,
                     offline_partitions=reply.waiting_partitions,
-                    reason="a log directory of an earlier start is empty, replaced or not in log.dirs",
+                    reason="a log directory of an earlier start is empty, replaced or not in log.dirs, "
+                    "or has lost the folder of a partition",
                     advice=_MOUNT_OR_ACCEPT if reply.waiting_partitions else _CHECK_MOUNTS,
                 )
             self._is_older_copy = reply.is_older_copy

@@ -7,7 +7,7 @@ import msgspec
 
 from kraft.server.broker.disks.log_directories import LogDirectories
 from metadata.controller.commands.all_commands import RegisterBroker
-from metadata.controller.partitions.reported_logs import log_digest
+from metadata.controller.partitions.reported_logs import log_digest, name_digest
 from metadata.first_ids import own_producer_ids_end
 from metadata.image import MetadataImage
 from metadata.levels import BROKER_FEATURES
@@ -65,6 +65,7 @@ def registration(
         next_producer_id=directories.memory.next_producer_id,
         leader_epochs_end=directories.memory.leader_epochs_end,
         rejoin_epoch=rejoin_epoch,
+        vanished_logs=b"".join(name_digest(*name) for name in directories.vanished),
         logs=tuple(
             b"".join(log_digest(*log) for log in directories.resumable(path)) for path in states.online
         ),

@@ -5,17 +5,21 @@ counts only in the directories to which the copy is tied (see `reported_logs`).
 """
 
 import contextlib
+import re
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from kafkawire.aliases import PartitionName
 from kraft.server.broker.disks.directory_states import AmbiguousLogError
-from kraft.server.broker.disks.partition_metadata import TopicIds
+from kraft.server.broker.disks.log_names import stem_of
+from kraft.server.broker.disks.partition_metadata import TopicIds, has_topic_id
 from logstore.disk.files import LOG, path_of
 from logstore.disk.storage import Storage
 from logstore.recovery.summary import LogSummary
 
 MOVED_IN: Final = "moved-in"
 """An empty file in a log that has moved to this directory, until its old copy is durably deleted."""
+_PUT_AWAY: Final = re.compile(r"(.+-[0-9]+)\.[0-9a-f]{32}(?:\.[0-9]+)?-(?:delete|stray)")
 
 
 class FoundLog(NamedTuple):
@@ -35,6 +39,30 @@ def choose_log(storage: Storage, name: str, logs: Sequence[FoundLog], tied: Coll
     if counting and len(used) > 1:
         raise ambiguous(name, used[0].parent, used[1].parent)
     return (used or counting or logs)[0]
+
+
+def without_trace(storage: Storage, paths: Sequence[str], absent: list[PartitionName]) -> list[PartitionName]:
+    """Those of the `absent` logs for which no folder accounts. Raises StorageError.
+
+    A checkpoint outlasts a log that the broker has deleted or set aside. Segments without any file of a
+    topic id are used as they are.
+    """
+    traces = set()
+    for path in paths if absent else ():
+        for name in storage.list(path):
+            if parts := _PUT_AWAY.fullmatch(name):
+                traces.add(f"{path}/{parts[1]}")
+
+    def has_trace(path: str, topic: str, index: int) -> bool:
+        directory = f"{path}/{topic}-{index}"
+        if stem_of(path, f"{topic}-{index}", None).removesuffix(".unknown") in traces:
+            return True
+        has_segments = storage.exists(directory) and any(
+            name.endswith(LOG) for name in storage.list(directory)
+        )
+        return has_segments and not has_topic_id(storage, directory)
+
+    return [key for key in absent if not any(has_trace(path, *key) for path in paths)]
 
 
 def ambiguous(name: str, one: str, other: str) -> AmbiguousLogError:

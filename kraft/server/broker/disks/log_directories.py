@@ -34,7 +34,7 @@ from kraft.server.broker.disks.directory_states import DirectoryStates
 from kraft.server.broker.disks.dirty_ranges import REPORTED_BYTES, DirtyRanges
 from kraft.server.broker.disks.disk_waits import DiskWaits
 from kraft.server.broker.disks.file_jobs import FileJobs
-from kraft.server.broker.disks.found_logs import MOVED_IN, FoundLog, ambiguous, choose_log
+from kraft.server.broker.disks.found_logs import MOVED_IN, FoundLog, ambiguous, choose_log, without_trace
 from kraft.server.broker.disks.future_logs import FUTURE, FutureLogs
 from kraft.server.broker.disks.log_names import DELETED, deleted_name, parent_of, stem_of
 from kraft.server.broker.disks.name_guard import NameGuard
@@ -171,8 +171,10 @@ class LogDirectories:
         # Controllers take a clean shutdown as proof that the broker has all its records (KIP-966).
         synced = self.checkpoints.at_start[RECOVERY_POINTS]
         known = {name for name, logs in self._found.items() for found in logs if found.ids.readable}
-        has_all = all(f"{topic}-{index}" in known for (topic, index), end in synced.items() if end)
-        has_all = has_all and bool(synced or not known)  # without recovery points, a lost end would not show
+        absent = [key for key, end in synced.items() if end and "{}-{}".format(*key) not in known]
+        self.vanished = without_trace(storage, paths, absent)
+        """The logs that had synced records, and that this broker has neither found nor put away itself."""
+        has_all = not absent and bool(synced or not known)  # without recovery points, no lost end would show
         epoch = epochs.pop() if self._closed_together and has_all else None
         self.clean_epoch = -1 if epoch is None else epoch
         """The previous broker epoch if the shutdown was clean in every online directory, else -1."""

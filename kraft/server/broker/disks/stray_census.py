@@ -15,7 +15,7 @@ from metadata.image import TopicsImage
 
 TRUNCATED: Final = ".cut"
 ORDERED: Final = "ordered"
-"""An empty file in the copy of what an operator has ordered to drop, by a discard or a mirror's truncation."""
+"""An empty file in the copy of what an operator has dropped, by a discard or a mirror's truncation."""
 _NAME: Final = re.compile(r"(.+?)-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?(\.old|\.cut)?" + STRAY)
 
 
