@@ -44,6 +44,7 @@ LOST_MANIFESTS = Scenario(_RESTARTS.shape, {**_RESTARTS.rates, "rotting": _LISTS
 def _everywhere(state: str, *harms: str, **conditions: object) -> Scenario:
     """Harms to the segments of a plain topic's replicas, unless `conditions` differ."""
     plain = {"compacts": False, "expires": False, "deletes_records": False, "spares_cache": False}
+    plain |= {"harms_groups": False}
     fixed = {"states": (state,), "harms": harms, "targets": (SEGMENTS,), "lagging": 0, "tail": 0}
     return Scenario({**plain, **fixed, **conditions}, operation=EVERYWHERE)
 
@@ -56,6 +57,18 @@ TORN_SINGLES = _everywhere(KILLED, FLIP, replicas=1, segment_batches=1000, tail=
 UNSYNCED_HEADERS = _everywhere(KILLED, HEADER_BIT, replicas=1, tail=8, batches=8)
 LOST_HEADERS = _everywhere(
     KILLED, ZEROS, replicas=2, targets=(SEGMENTS, ENTRIES), most_harms=6, is_busy=True, segment_batches=1000
+)
+OLD_SIDE_FILES = _everywhere(KILLED, FLIP, harms_groups=True, is_busy=True)
+MISSED_PURGES = _everywhere(
+    STOPPED,
+    FLIP,
+    replicas=2,
+    min_isr=1,
+    lagging=1,
+    compacts=True,
+    segment_batches=4,
+    batches=24,
+    most_harms=1,
 )
 FOREIGN_PAGES = _everywhere(STOPPED, FOREIGN, replicas=2)
 ROTTING_MEDIA = _everywhere(RUNNING, FLIP, replicas=2, spares_cache=True, is_interrupted=False)

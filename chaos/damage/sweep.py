@@ -3,6 +3,8 @@
 - The byte sweep flips each byte of one stopped broker, the victim, in turn.
 - The sweep of pairs stops all brokers, and does two damages: both to the victim, or one to a follower. It
   tries each order of starts.
+- The sweep of groups stops all brokers. Each set of the victim's side files is lost, or replaced by each of
+  their older copies.
 
 After the damage, all replicas must come into sync, take one more record, and have exactly the acknowledged
 batches, with their leader epochs.
@@ -24,6 +26,7 @@ from chaos.cluster.simulation import POLL_INTERVAL
 from chaos.damage.copies import log_directory, storage_of
 from chaos.damage.files import FLIP, REMOVE, SHORTEN, directory_of
 from chaos.damage.scripted import TIMEOUT, ScriptedCluster
+from chaos.damage.side_files import KINDS, SideFiles, copy_side_files, put_back
 from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch, headers, read_header
 from logstore.checkpoints import LEADER_EPOCHS, RECOVERY_POINTS
@@ -96,12 +99,21 @@ class Pair(NamedTuple):
     order: tuple[int, ...]
 
 
+class Group(NamedTuple):
+    """Kinds of side files that return to their state after so many batches. At 0, no file existed."""
+
+    kinds: tuple[str, ...]
+    batches: int
+
+
 class StoppedReplica(ScriptedCluster):
     """The cluster before a trial. The victim's log has synced and unsynced batches of several epochs."""
 
     def __init__(self, situation: Situation) -> None:
         self._situation = situation
         self._acknowledged: list[bytes] = []
+        self._older: dict[int, SideFiles] = {0: {}}
+        """The victim's side files, by the number of batches that the log had."""
         shape = {"min_isr": situation.min_isr, "roll": None, "lag": 10.0, "latency": 0.001}
         scenario = small_cluster(
             {}, index_interval=4096 if situation.has_checkpoint else 1, further_brokers=0, **shape
@@ -159,6 +171,7 @@ class StoppedReplica(ScriptedCluster):
 
     def _restart(self, broker: int) -> None:
         self._stop(broker, is_clean=True)
+        self._older[len(self._acknowledged)] = copy_side_files(self._storage, log_directory(TOPIC, 0))
         self._machines[broker].start()
         self._await_sync()
 
@@ -266,6 +279,19 @@ class StoppedReplica(ScriptedCluster):
         for broker in pair.order:
             self._start(broker)
             self._run_for(START_PAUSE)
+        self._check_recovery()
+
+    def groups(self) -> Iterator[Group]:
+        """Each set of kinds, at each age."""
+        for count in range(1, len(KINDS) + 1):
+            for kinds, batches in product(combinations(KINDS, count), self._older):
+                yield Group(kinds, batches)
+
+    def try_group(self, group: Group) -> None:
+        """Run the cluster's only trial. Raises ViolationError."""
+        put_back(self._storage, log_directory(TOPIC, 0), group.kinds, self._older[group.batches])
+        for broker in (self._victim, *self._others):
+            self._start(broker)
         self._check_recovery()
 
     def _check_recovery(self) -> None:

@@ -1,4 +1,4 @@
-"""No flipped bit, and no pair of damages, costs an acknowledged record or keeps a replica out of sync."""
+"""No flipped bit, pair of damages or group of side files costs a record, or keeps a replica out of sync."""
 
 import gc
 import os
@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from chaos.cluster.machines.shortcuts import longer_pauses, shared_images
-from chaos.damage.sweep import Flip, Pair, Role, Situation, StoppedReplica
+from chaos.damage.sweep import Flip, Group, Pair, Role, Situation, StoppedReplica
 from logstore.disk.files import LOG
 from logstore.recovery import checkpoint
 from tests.chaos.children import in_a_child
@@ -41,6 +41,7 @@ WITH_PAIRS = {
     "kill": Situation(Role.LAST_LEADER, is_clean=False, others_return=False),
 }
 PAIRS_IN_CI = 150
+GROUPS_IN_CI = 20
 
 
 def outcome_in_a_fork(trial: Callable[[], None]) -> str:
@@ -79,7 +80,16 @@ def sweep_pairs(name: str, count: int | None = None) -> dict[Pair, str]:
         return {pair: outcome_in_a_fork(partial(cluster.try_pair, pair)) for pair in chosen}
 
 
-def check(outcomes: dict[Flip, str] | dict[Pair, str]) -> None:
+def sweep_groups(name: str, count: int | None = None) -> dict[Group, str]:
+    gc.disable()
+    with longer_pauses(), shared_images():
+        cluster = StoppedReplica(WITH_PAIRS[name])
+        groups = list(cluster.groups())
+        chosen = groups if count is None else random.Random(0).sample(groups, count)
+        return {group: outcome_in_a_fork(partial(cluster.try_group, group)) for group in chosen}
+
+
+def check(outcomes: dict[Flip, str] | dict[Pair, str] | dict[Group, str]) -> None:
     print(len(outcomes), "trials:", dict(Counter(outcomes.values())))
     failed = [f"{flip}: {outcome}" for flip, outcome in outcomes.items() if outcome != EQUAL]
     assert outcomes
@@ -112,3 +122,14 @@ def test_a_sample_of_the_pairs(name: str) -> None:
 @pytest.mark.parametrize("name", WITH_PAIRS)
 def test_all_pairs(name: str) -> None:
     check(in_a_child(sweep_pairs, name))
+
+
+@pytest.mark.parametrize("name", WITH_PAIRS)
+def test_a_sample_of_the_groups(name: str) -> None:
+    check(in_a_child(sweep_groups, name, GROUPS_IN_CI))
+
+
+@pytest.mark.histories
+@pytest.mark.parametrize("name", WITH_PAIRS)
+def test_all_groups(name: str) -> None:
+    check(in_a_child(sweep_groups, name))

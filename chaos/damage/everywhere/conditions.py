@@ -45,6 +45,8 @@ class Conditions:
     """Whether clients read, write and retry while the replicas recover."""
     is_interrupted: bool
     """Whether a broker stops once more while the replicas recover."""
+    harms_groups: bool
+    """Whether each stopped replica also loses a set of its side files, or gets their older copies."""
 
 
 def draw_conditions(plan: Plan) -> Conditions:
@@ -70,5 +72,6 @@ def draw_conditions(plan: Plan) -> Conditions:
         spares_cache=rng.random() < 0.15,
         is_busy=rng.random() < 0.6,
         is_interrupted=rng.random() < 0.25,
+        harms_groups=FOREIGN not in harms and rng.random() < 0.4,  # only entries show a foreign page
     )
     return override(drawn, plan.scenario.shape)

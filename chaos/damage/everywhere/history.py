@@ -34,6 +34,7 @@ from chaos.damage.everywhere.ledger import IDEMPOTENT, STEP_MS, TRANSACTIONAL, L
 from chaos.damage.everywhere.medium import RottingStorage
 from chaos.damage.files import REMOVE
 from chaos.damage.scripted import STOP_TIME, TIMEOUT, ScriptedCluster
+from chaos.damage.side_files import KINDS, SideFiles, copy_side_files, put_back
 from chaos.judge.anomalies import Judgement, check
 from kafkawire.errors import KafkaError
 from kafkawire.private.disks import ReplicaDamage, ReplicaName
@@ -107,6 +108,8 @@ class EverywhereHistory(ScriptedCluster):
         self._synced: dict[int, int] = {}
         """By broker, the end of the batches that are older than a periodic round."""
         self._segment_harms: dict[tuple[int, str], set[str]] = {}
+        self._older: dict[int, list[SideFiles]] = {broker: [] for broker in self._brokers}
+        """By broker, the side files after each batch."""
         self._harms_only_old_records = True
 
     def _settings(self) -> dict[str, str]:
@@ -297,6 +300,8 @@ class EverywhereHistory(ScriptedCluster):
         for number in range(conditions.batches):
             when.get(number, lambda: None)()
             self._write_with_twin(self._ledger.any_batch())
+            for broker, older in self._older.items():
+                older.append(copy_side_files(self._storage(broker), DIRECTORY))
         self._delete_records()
         self._run_for(ROUND * (2 if conditions.compacts else 1) + 1.0)
         end = self._ledger.acknowledged()[-1].header.next_offset
@@ -350,6 +355,8 @@ class EverywhereHistory(ScriptedCluster):
                 self._machines[broker].crash(power_lost=True)
                 self._harms_only_old_records = False
             self._count(f"a broker is {states[broker]}")
+            if conditions.harms_groups and states[broker] != drawn.RUNNING:
+                self._harm_group(broker, f"group#{broker}")
             for number in range(self._rng.randint(1, conditions.most_harms)):
                 self._harm(broker, f"harm#{broker}{number}")
             before[broker].undo_rise_at_end(compacts=conditions.compacts)
@@ -366,6 +373,18 @@ class EverywhereHistory(ScriptedCluster):
         self.trace.note("lost", sorted(batch.header.base_offset for batch in judge.lost), "hole", judge.hole)
         self._count("a batch has no intact copy" if judge.lost else "each batch has an intact copy")
         self._has_written = False
+
+    def _harm_group(self, broker: int, name: str) -> None:
+        if not self.plan.has(name):
+            return
+        rng = self.plan.chance(name)
+        kinds = rng.sample(list(KINDS), rng.randint(1, len(KINDS)))
+        age = rng.choice((None, rng.randrange(len(self._older[broker]))))
+        self._faults.happened.append(name)
+        self._harms_only_old_records = False
+        self._count("side files are lost" if age is None else "side files are older")
+        self.trace.note(name, broker, kinds, "lost" if age is None else f"as after batch {age}")
+        put_back(self._storage(broker), DIRECTORY, kinds, {} if age is None else self._older[broker][age])
 
     def _harm(self, broker: int, name: str) -> None:
         conditions = self._conditions

@@ -6,7 +6,8 @@ The judge has two exceptions. The history itself stays within the elections' wai
   set aside in a stray log.
 - The replicas of a compacted log may have compacted differently, or have lost the entries that would show
   that they are alike. Unless one replica is intact, the records that are damaged on any replica may then be
-  given up.
+  given up. But a batch that equals its entry on another replica is demanded, even if that replica was away
+  during a purge.
 
 A batch without an entry counts as an intact copy only if recovery can find it; see `copies`.
 """
@@ -39,8 +40,9 @@ class Judge:
             all(replica.keeps_entries for replica in replicas) and not self._have_compacted_differently()
         )
         if compacts and not are_known_alike and not self._has_intact_replica():
-            self.lost = {self._original(copy) for copy in damaged}
-            self._lost_records = set(stored_records(copy.data for copy in damaged))
+            unmatched = list(self._without_equal_copy())
+            self.lost = {self._original(copy) for copy in unmatched}
+            self._lost_records = set(stored_records(copy.data for copy in unmatched))
         else:
             self.lost = {self._original(copy) for copy in damaged} - self._intact.keys()
             self._lost_records = set(stored_records(copy.data for copy in damaged)) - intact
@@ -49,6 +51,16 @@ class Judge:
 
     def _original(self, copy: Copy) -> Written:
         return self._ledger.batches[copy.header.base_offset, copy.header.partition_leader_epoch]
+
+    def _without_equal_copy(self) -> Iterator[Copy]:
+        """The damaged copies, except those whose entry matches an intact copy on another replica."""
+        intact = {copy.data for replica in self._replicas for copy in replica.copies if copy.is_intact}
+        for replica in self._replicas:
+            for copy in replica.copies:
+                has_entry = replica.keeps_entries and copy.header.next_offset <= replica.recovery_point
+                is_repairable = copy.is_intact or (has_entry and copy.data in intact)
+                if not is_repairable and self._original(copy) in self._earlier:
+                    yield copy
 
     def _have_compacted_differently(self) -> bool:
         logs = [replica.copies for replica in self._replicas if replica.copies]
