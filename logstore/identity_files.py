@@ -64,10 +64,12 @@ def read_identity_text(storage: Storage, path: str, parse: Callable[[str], objec
 
 def write_identity(storage: Storage, path: str, text: str) -> None:
     """Replace the file, which then has no copy until `keep_copy`. Raises StorageError."""
-    if not storage.exists(path) and storage.exists(path + COPY):  # a crash must leave one of the two
-        storage.write_text_atomically(path, text)
-    storage.remove(path + COPY)
+    is_missing = not storage.exists(path)
+    if not is_missing:
+        storage.remove(path + COPY)
     storage.write_text_atomically(path, text)
+    if is_missing:  # not earlier: a crash must leave one of the two
+        storage.remove(path + COPY)
 
 
 def keep_copy(storage: Storage, path: str, parse: Callable[[str], object]) -> bool:

@@ -43,6 +43,17 @@ def test_the_identity_and_its_repair(storage, keeps_names):
     assert storage.read_text(path) == intact
 
 
+def test_a_write_beside_a_lone_copy_leaves_no_older_copy(storage, keeps_names):
+    path = f"{ROOT}/{META_PROPERTIES}"
+    checkpoints.write_meta_properties(storage, ROOT, META)
+    keep_copy(storage, path, checkpoints.parse_meta_properties)
+    storage.remove_for_good(path)
+    checkpoints.write_meta_properties(storage, ROOT, META)
+    assert not storage.exists(f"{path}.copy")
+    lose_power(storage, keeps_names=keeps_names)
+    assert checkpoints.read_meta_properties(storage, ROOT) == META
+
+
 def test_the_mark_of_a_clean_stop_and_its_removal(storage, keeps_names):
     checkpoints.mark_clean_shutdown(storage, ROOT, 5)
     lose_power(storage, keeps_names=keeps_names)

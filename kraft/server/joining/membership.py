@@ -88,10 +88,10 @@ def write_membership(directory: str, membership: MembershipFile) -> None:
     text = msgspec.json.format(msgspec.json.encode(membership)).decode()
     path = Path(directory, MEMBERSHIP_FILE)
     copy = Path(f"{path}{COPY}")
-    if copy.exists() and not path.exists():  # a crash must leave one of the two
-        replace_file(path, text + "\n")
-    copy.unlink(missing_ok=True)
+    if path.exists():  # a crash must leave one of the two
+        copy.unlink(missing_ok=True)
     replace_file(path, text + "\n")
+    copy.unlink(missing_ok=True)
 
 
 def keep_membership_copy(directory: str) -> None:

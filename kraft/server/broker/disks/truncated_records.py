@@ -60,8 +60,7 @@ class TruncatedRecords:
 
     def keep_recovered(self, directory: str, topic_id: UUID, offsets: range, rest: Iterator[Batch]) -> None:
         """Copy the batches that a recovery is about to cut, in its thread. Raises StorageError."""
-        for job in self._keep(directory, topic_id, offsets, ((batch.data, batch.end) for batch in rest)):
-            job.sync()
+        _run_here(self._keep(directory, topic_id, offsets, ((batch.data, batch.end) for batch in rest)))
 
     def keep_discarded(self, directory: str, topic_id: UUID, offsets: range, rest: _Records) -> None:
         """Copy what an operator's discard is about to drop, in a thread. Raises StorageError.
@@ -70,8 +69,8 @@ class TruncatedRecords:
         """
         if first := list(islice(rest, 1)):
             room = self._spare_bytes(directory)
-            for job in self._keep_within(room, directory, topic_id, offsets, chain(first, rest), True):
-                job.sync()
+            pieces = chain(first, rest)
+            _run_here(self._keep_within(room, directory, topic_id, offsets, pieces, is_ordered=True))
 
     def _keep(
         self, log: str, topic_id: UUID, offsets: range, rest: _Records, *, is_ordered: bool = False
@@ -140,6 +139,11 @@ class TruncatedRecords:
                 size = size + len(batches)
                 offset = end
         return offset
+
+
+def _run_here(jobs: Iterator[Syncable]) -> None:
+    for job in jobs:
+        job.sync()
 
 
 def _intact_records(log: Log, offset: int) -> _Records:
