@@ -309,9 +309,9 @@ BUGS = {
     ),
     # Restored copies.
     "other-epochs-are-damage": PlantedEdit(
-        "logstore.recovery.recovery:LogLoader._unless_refuted",
-        "if not is_wrong:",
-        "if True:",
+        "logstore.recovery.recovery:LogLoader._are_epochs_wrong",
+        "may_be_corrupt and is_refuted(",
+        "False and is_refuted(",
         "logstore/recovery/test_rot_at_start.py",
         "test_a_corrupt_epoch_checkpoint_is_corrected_from_the_batches[True-config0]",
     ),
