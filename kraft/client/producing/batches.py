@@ -80,9 +80,9 @@ class PendingBatch:
     def fail(self, error: KafkaError) -> None:
         """Fail the deliveries of all records in the batch."""
         if not self.acknowledged.done():
+            self.error = error  # first: another thread takes a finished batch without an error for stored
             self.acknowledged.set_exception(error)
             self.acknowledged.exception()  # avoids asyncio's warning; `flush` and `send` raise the error too
-            self.error = error
             self._wake()
 
     def _wake(self) -> None:

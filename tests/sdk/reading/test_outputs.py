@@ -54,7 +54,35 @@ async def by_process(orders, bill):
         await bill(tx.record.value)
 
 
-@pytest.mark.parametrize("way", [by_loop, by_tasks_of_a_batch, by_poll_and_commit, by_handler, by_process])
+async def by_handler_of_batches(orders, bill):
+    async with orders.read(group=orders.name) as records:
+        await records.handle_batches(lambda batch: bill(batch[-1].value), until_end=True)
+
+
+async def by_handler_of_process(orders, bill):
+    await orders.process(group=orders.name, until_end=True).handle(lambda tx: bill(tx.record.value))
+
+
+async def by_loop_around_another_reader(orders, bill):
+    async for record in orders.read(group=orders.name, until_end=True):
+        async with orders.read(group=f"inner-{record.offset}") as inner:
+            await inner.poll(30)
+        await bill(record.value)
+
+
+WAYS = [
+    by_loop,
+    by_tasks_of_a_batch,
+    by_poll_and_commit,
+    by_handler,
+    by_process,
+    by_handler_of_batches,
+    by_handler_of_process,
+    by_loop_around_another_reader,
+]
+
+
+@pytest.mark.parametrize("way", WAYS)
 @calm
 async def test_no_commit_passes_a_failed_record(way, sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k:
@@ -112,6 +140,37 @@ async def test_an_endless_reader_raises_until_it_is_rewound(sim: Simulation) -> 
             assert not await stored(orders)
             await records.rewind()
             assert [record.value for record in await records.poll(30)] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("way", ["loop", "handler"])
+@calm
+async def test_a_rebalance_commits_no_input_of_a_failed_record(way: str, sim: Simulation) -> None:
+    settings = {"linger_ms": 60_000, "auto_commit_interval_ms": 100_000}
+    async with kraft.connect("localhost:9092", **settings) as k:
+        orders, invoices = await topics(k, "orders")
+        has_sent = asyncio.Event()
+
+        async def bill(record: kraft.ConsumerRecord) -> None:
+            if record.value == 2:
+                await invoices.send_soon(TOO_LARGE)
+                has_sent.set()
+
+        async def run() -> None:
+            async with orders.read(group="orders", group_protocol="classic") as records:
+                if way == "handler":
+                    await records.handle(bill)
+                async for record in records:
+                    await bill(record)
+
+        first = asyncio.create_task(run())
+        await has_sent.wait()
+        async with orders.read(group="orders", group_protocol="classic", enable_auto_commit=False) as second:
+            await second.poll(30, max_records=0)
+            with pytest.raises(kraft.RecordTooLargeError, match="reads its uncommitted records again"):
+                await first
+        assert (await stored(orders) or 0) <= 2
+        with suppress(kraft.RecordTooLargeError):
+            await k.flush()
 
 
 @calm

@@ -37,3 +37,34 @@ def test_a_failed_record_of_another_client_stops_the_commits(bootstrap: str, nam
             other.flush()
         run(b"9")
         assert set(map(int, invoices.values())) == set(range(10))
+
+
+@pytest.mark.parametrize("way", ["loop", "handler"])
+def test_a_task_returns_if_its_record_of_another_client_has_failed(
+    bootstrap: str, name: str, way: str
+) -> None:
+    def bill(task: kraft.Task) -> None:
+        invoices.send_soon(b"x" * 2000 if task.delivery_count == 1 else b"billed")
+        with suppress(kraft.RecordTooLargeError):
+            other.flush()
+
+    def run() -> None:
+        with jobs.queue(name, until_end=True) as queue:
+            if way == "handler":
+                queue.handle(bill)
+                return
+            for task in queue:
+                with task:
+                    bill(task)
+
+    with kraft.sync.connect(bootstrap) as k, kraft.sync.connect(bootstrap) as other:
+        jobs = k.topic(name, value=int)
+        jobs.create(partitions=1)
+        jobs.send(1)
+        invoices = other.topic(f"{name}-invoices")
+        invoices.create(partitions=1, config={"max.message.bytes": 1000})
+        if way == "loop":
+            with pytest.raises(kraft.RecordTooLargeError, match="delivers its unfinished tasks again"):
+                run()
+        run()
+        assert invoices.values() == [b"billed"]
