@@ -240,7 +240,7 @@ SCRIPT = {
     "backups restore: orders --as restored": lambda plan: (
         list(map(len, partitions(plan["name"], "replicas")))
         == [plan["replication_factor"]] * plan["partitions"]
-        and sum(partitions(plan["name"], "records")) == plan["records"]
+        and 0 < records(plan["name"]) == records("orders") <= plan["records"]  # the preview says `<=`
     ),
     "iceberg flush: orders  # needs a table": None,
     "configs unset: --topic orders iceberg.enable": None,
