@@ -111,10 +111,15 @@ class BucketCluster(WatchedCluster):
             machine.start()
         self.world.until("the cluster does not come up", self.serves)
 
-    def do[T](self, job: Callable[[ClusterClient], Awaitable[T]], timeout: float = 60.0) -> T:
-        """Run a job in a client's process, for at most `timeout` virtual seconds. Raises as the job does."""
+    def begin[T](self, job: Callable[[ClusterClient], Awaitable[T]]) -> _Job[T]:
+        """Start a job in a client's process, which runs while the world does."""
         client = _Job(self, job)
         self.world.start(client)
+        return client
+
+    def do[T](self, job: Callable[[ClusterClient], Awaitable[T]], timeout: float = 60.0) -> T:
+        """Run a job in a client's process, for at most `timeout` virtual seconds. Raises as the job does."""
+        client = self.begin(job)
         self.world.until("a client's job does not finish", lambda: client.done, timeout)
         return client.result
 

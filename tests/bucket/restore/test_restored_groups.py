@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 import kraft
 from chaos.bucket.cluster import scripted_cluster
+from chaos.bucket.objects import catalog_in
 from chaos.bucket.stores import StoreFault, Trouble
 from chaos.bucket.world import World
 from chaos.cluster.clients.group_deleters import commit_once
@@ -21,9 +22,11 @@ from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.group_consumer import GroupConsumer
 from kraft.sdk.client import Client
 from kraft.sdk.runtime import ClientRuntime
-from tests.bucket.restore.scripts import ask, await_logs, back_up, create
+from metadata.configs.restore_keys import SKIP_DAMAGED
+from metadata.image import CONSUMER_OFFSETS
+from tests.bucket.restore.scripts import ask, await_logs, back_up, create, set_default
 from tests.bucket.restore.test_simulated_restores import refusal
-from tests.bucket.rounds.scripts import forked
+from tests.bucket.rounds.scripts import forked, problems
 from tests.mirrors.sides import Side
 
 pytestmark = pytest.mark.cluster
@@ -167,6 +170,56 @@ def test_unread_offsets_hold_the_topic_back_and_a_reset_stays():
     await_logs(cluster)
     assert cluster.do(lambda client: committed(client, "billing")) == 1
     assert cluster.do(lambda client: committed(client, "exact")) == 4
+
+
+@forked
+def test_running_programs_go_on_after_a_restore_that_loses_its_controller():
+    cluster = cluster_with_deleted_jobs()
+    (controller,) = (cluster.machines[node_id] for node_id in cluster.site.controllers)
+    read = []
+
+    async def bill(client):
+        async with sdk(client) as k:
+            jobs = k.topic("jobs", value=int)
+            async with jobs.read(group="billing", deliver_delayed=False) as records:
+                while len(read) < 4:
+                    read.extend(record.value for record in await records.poll())
+
+    async def run_beside_the_restore(client):
+        return await asyncio.gather(bill(client), unfinished_tasks(client))
+
+    restore_and_lose_the_store(cluster)
+    programs = cluster.begin(run_beside_the_restore)
+    cluster.world.run_for(3)
+    controller.crash(power_lost=True)
+    cluster.world.stores.faults.clear()
+    cluster.world.run_for(6)
+    controller.start()
+    cluster.world.until("the programs do not finish", lambda: programs.done)
+    assert read == [6, 7, 8, 9]
+    assert programs.result[1] == [2, 6, 7, 8, 9, 101]
+
+
+@forked
+def test_lost_offsets_hold_the_topic_back_until_they_are_skipped():
+    cluster = cluster_with_deleted_jobs()
+    restore_and_lose_the_store(cluster)
+    catalog = catalog_in(cluster.store.objects, cluster.image.topics.by_name["jobs"].restored.catalog)
+    (offsets,) = (topic for topic in catalog.topics.values() if topic.name == CONSUMER_OFFSETS)
+    extent = offsets.partitions[0].spans[0].content
+    damaged = bytearray(cluster.store.objects[extent.object_name])
+    damaged[extent.position] ^= 1
+    cluster.store.objects[extent.object_name] = bytes(damaged)
+    cluster.world.stores.faults.clear()
+    cluster.world.run_for(10)
+    assert f"`kraft configs set --cluster {SKIP_DAMAGED}={CONSUMER_OFFSETS}`" in problems(cluster)
+    assert cluster.image.topics.by_name["jobs"].awaits_groups
+
+    set_default(cluster, SKIP_DAMAGED, CONSUMER_OFFSETS)
+    await_logs(cluster)
+    assert cluster.do(lambda client: committed(client, "billing")) is None
+    assert cluster.do(unfinished_tasks) == [2, 6, 7, 8, 9, 101]
+    assert "offsets of groups" not in problems(cluster)
 
 
 @forked

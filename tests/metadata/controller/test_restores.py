@@ -18,11 +18,13 @@ from metadata.controller.commands.restore_commands import (
     RestoreOneTopic,
 )
 from metadata.controller.partitions.former_isr import LOST
+from metadata.levels import CLUSTER_VERSION
 from metadata.records import (
     AutopilotRecord,
     BucketRecord,
     ConfigRecord,
     ConfigResourceType,
+    FeatureLevelRecord,
     LoweredMinIsr,
     MirrorRecord,
 )
@@ -76,6 +78,13 @@ def test_a_topic_is_restored_once_and_not_from_an_expired_catalog(cluster):
     assert cluster.ask(ONE) == cluster.ask(ONE)
     later = replace(ONE, source=replace(SOURCE, catalog="catalogs/8"))
     assert cluster.refused(later).code is ErrorCode.TOPIC_ALREADY_EXISTS
+
+
+def test_only_a_cluster_of_level_18_lets_a_topic_wait_for_its_groups(cluster):
+    cluster.inherit(BucketRecord(SOURCE.urls[0]), FeatureLevelRecord(CLUSTER_VERSION, 17))
+    assert "cluster.version 18" in cluster.refused(replace(ONE, with_groups=True)).message
+    cluster.ask(ONE)
+    assert not cluster.image.topics.get("t").awaits_groups
 
 
 def test_each_replica_gets_its_turn_and_each_hand_over_ends_its_epoch(cluster):
