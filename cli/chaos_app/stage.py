@@ -4,6 +4,7 @@ import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -28,6 +29,8 @@ from kraft.testing.real.cleaning import clean, expire_sessions
 
 CLUSTER_SECONDS: Final = 60.0
 """The time for each request to the cluster. A build machine may be busy."""
+_NO_EXPIRY: Final = {"retention.ms": "-1"}
+"""The input may be an export with old timestamps."""
 
 Send = Callable[[Sequence[InputRecord]], Awaitable[None]]
 
@@ -69,7 +72,8 @@ class Stage:
         admin = self._observer.admin
         wanted = {*self.options.inputs.files, *self._result_topics}
         applied = {topic.name for topic in await admin.topics()}
-        await concurrently([admin.create_topic(name, replication_factor=1) for name in wanted - applied])
+        create = partial(admin.create_topic, replication_factor=1, configs=_NO_EXPIRY)
+        await concurrently([create(name) for name in wanted - applied])
         await self._observer.until(lambda: self._observer.all_report_in_sync(self._plan.brokers, len(wanted)))
 
     async def reset_outside(self) -> None:
