@@ -86,6 +86,10 @@ class EndOffsets[K, V]:
             return
         readable = self.offsets | self._held
         positions = self._feed.handout.positions()
+        if not positions and (member := self._feed.member) is not None:  # as before its first assignment
+            with explained():
+                stored = await member.consumer.committed(readable)
+            positions = {key: stored[key].offset if key in stored else 0 for key in readable}
         if all(at >= readable.get(partition, 0) for partition, at in positions.items()):
             await self.wait_until_stable()
 

@@ -9,6 +9,7 @@ from kraft.admin.operations.records.copying.journal import wait_until_stable
 from kraft.admin.operations.target import Target
 from kraft.client.producer import IdempotentProducer
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
+from kraft.sdk.config_requests import TOPIC, alter_configs
 from tests.admin.records.oracle.model import Selection, Written, WrittenTopic, latest_by_key
 from tests.admin.records.stored import EPOCH, fill, stored
 from tests.waiting import PATIENCE, until
@@ -59,6 +60,10 @@ class TopicGenerator:
             lambda: stored(self._target, self.topic.name),
             lambda partitions: sum(map(len, partitions)) == len(self.topic.records),
         )
+        # A transaction marker has the present time, and so would close the next segment for the cleaner.
+        never = str(100_000 * _DAY_MS)
+        configs = {"segment.ms": never, "min.compaction.lag.ms": never}
+        await alter_configs(self._target.cluster, TOPIC, self.topic.name, configs)
 
     async def transact(self) -> None:
         """Write a committed and an aborted transaction that overlap, with plain records in between."""
