@@ -1,10 +1,7 @@
 """Outgoing records: checks of their arguments, their encoded forms, and their position in the log."""
 
-import logging
-import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from kraft.sdk.errors import UsageError
@@ -15,11 +12,9 @@ if TYPE_CHECKING:
 HeadersLike = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
 """Headers as a mapping, or as pairs if a name repeats. Text is stored as UTF-8."""
 
-_log = logging.getLogger(__name__)
-
 _EPOCH = datetime.fromtimestamp(0, UTC)
-_YEAR = 365 * 86_400
-"""Seconds. A timestamp this close to the present in seconds is meant in seconds."""
+_UNIX_SECONDS = range(10**9, 10**10)
+"""Ten digits are seconds since 2001. As milliseconds they lie in early 1970, and expire at once."""
 
 
 class EncodedRecord(NamedTuple):
@@ -98,16 +93,13 @@ def epoch_ms(moment: datetime | int) -> int:
     """A moment in milliseconds since 1970. A naive datetime is local time. Raises UsageError."""
     if isinstance(moment, datetime):
         moment = (moment.astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
-    elif isinstance(moment, int) and moment < 1 << 33 and abs(moment - time.time()) < _YEAR:
-        _warn_of_seconds()
+    elif isinstance(moment, int) and _UNIX_SECONDS.start <= moment < _UNIX_SECONDS.stop:
+        raise UsageError(
+            f"The timestamp {moment} looks like seconds, and would mean early 1970. "
+            "Pass milliseconds, or a datetime."
+        )
     if not isinstance(moment, int) or not 0 <= moment < 1 << 63:
         raise UsageError(
             f"{moment!r} is not a timestamp. Pass a datetime, or milliseconds since 1970 as int."
         )
     return moment
-
-
-@cache  # once for each process
-def _warn_of_seconds() -> None:
-    """A refusal would stop a program that forwards such records with their timestamps."""
-    _log.warning("a timestamp in seconds means January 1970. Pass a datetime, or milliseconds")

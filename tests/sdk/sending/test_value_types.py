@@ -172,11 +172,11 @@ def test_the_values_of_a_data_frame_are_sent_as_pythons() -> None:
             topic(kraft.JSON).encode_value({"a": np.int64(1), "b": value})
 
 
-def test_only_a_timestamp_in_seconds_gets_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    outgoing._warn_of_seconds.cache_clear()
+def test_only_a_timestamp_in_seconds_is_refused() -> None:
     now = datetime.now(UTC)
-    for moment in (0, 1000, now, int(now.timestamp() * 1000)):
-        outgoing.epoch_ms(moment)
-    assert not caplog.text
-    outgoing.epoch_ms(int(now.timestamp()))
-    assert "January 1970" in caplog.text
+    for moment in (0, 1000, int(now.timestamp() * 1000)):
+        assert outgoing.epoch_ms(moment) == moment
+    assert outgoing.epoch_ms(datetime(1970, 1, 21, tzinfo=UTC)) == 1_728_000_000
+    for moment in (now, datetime(2015, 1, 1, tzinfo=UTC)):
+        with pytest.raises(kraft.UsageError, match="looks like seconds"):
+            outgoing.epoch_ms(int(moment.timestamp()))
