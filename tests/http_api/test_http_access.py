@@ -105,6 +105,17 @@ async def test_the_acls_of_the_kafka_port_apply(start: Start, caplog: pytest.Log
     assert await ann.values("t") == [1]
 
 
+async def test_a_worker_that_sees_unsafe_settings_and_cannot_change_them_is_refused(start: Start) -> None:
+    node, nobody = await start(ACLS)
+    bob = nobody.as_user("bob", "b")
+    await nobody.as_user("ann", "a").produce("t", 1)
+    await command(node, "acls create --principal bob --topic t --group t --operation read,describe-configs")
+    await becomes(200, bob, READ)
+    assert "would drop failed tasks" in (await bob.ask("/queues/t/take", {}, status=403))["message"]
+    await command(node, "queues create t --topic t")
+    assert len((await bob.ask("/queues/t/take", {"timeout_ms": 20_000}))["tasks"]) == 1
+
+
 async def test_a_refused_login_differs_from_none_and_reveals_no_user(start: Start) -> None:
     _, nobody = await start({})
     callers = (nobody, nobody.as_user("ann", "x"), nobody.as_user("unknown", "x"))

@@ -74,20 +74,22 @@ class GroupSettings(NamedTuple):
 async def configure_group(
     runtime: ClientRuntime, topic: str, group: str, options: QueueOptions, share_version: int
 ) -> GroupSettings:
-    """Apply checked options. A refused keyword raises KafkaError; a refused default is only logged."""
+    """Apply checked options. Raises KafkaError for a refused keyword, and for settings known to be unsafe."""
     cluster = runtime.cluster
     given = _given(options)
     values: dict[str, str] = {}
+    risks: dict[str, str] = {}
+    defaults = safe_defaults(runtime.settings.get("isolation_level", "read_committed"))
     try:
         described = await describe_configs(cluster, GROUP, group)
         values = {config.name: config.value or "" for config in described}
         own = {config.name for config in described if config.config_source == _OWN_VALUE}
+        risks = _unchosen_risks(values, own, defaults[_ISOLATION], share_version)
         if not options.get("configure", True):
-            _report_unprepared(group, values, own)
+            _report_unprepared(group, risks)
         else:
             if _BACKOFF not in values:
                 given.pop(_BACKOFF, None)
-            defaults = safe_defaults(runtime.settings.get("isolation_level", "read_committed"))
             wanted = {key: value for key, value in defaults.items() if key in values.keys() - own}
             wanted |= given
             if share_version < 2 and not given.get(_DEAD_LETTER):
@@ -108,7 +110,7 @@ async def configure_group(
         if error.code not in DENIED:
             raise
         if options.get("configure", True):
-            _report_denied_change(error, group, given, values)
+            _report_denied_change(error, group, given, risks, is_unread=not values)
         else:
             _log.info("queue %s has configure=False, and may not read the group's settings", group)
     if options.get("configure", True):
@@ -202,13 +204,21 @@ def _report_replaced(group: str, changes: Mapping[str, str], values: Mapping[str
         _log.warning("this worker replaces settings for all workers of queue %s: %s", group, listed)
 
 
-def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> None:
-    """Warn of the cluster's defaults that lose tasks. An operator's own value for the group is a choice."""
+def _unchosen_risks(
+    values: Mapping[str, str], own: set[str], isolation: str, share_version: int
+) -> dict[str, str]:
+    """The harm of each of the cluster's defaults. An operator's own value for the group is a choice."""
     risks = {}
     if _START not in own and values.get(_START) != "earliest":
         risks[_START] = "may skip the tasks that were sent before now"
-    if not own and values.get(_DEAD_LETTER) == "":  # a prepared group may need no dead letters
+    if not own and share_version >= 2 and values.get(_DEAD_LETTER) == "":  # a prepared group may need none
         risks[_DEAD_LETTER] = "drops failed tasks"
+    if _ISOLATION not in own and values.get(_ISOLATION) == "read_uncommitted" != isolation:
+        risks[_ISOLATION] = "runs the tasks of aborted transactions"
+    return risks
+
+
+def _report_unprepared(group: str, risks: Mapping[str, str]) -> None:
     if risks:
         _log.warning(
             "queue %s has configure=False, and %s. Set %s for the group, or leave out that keyword",
@@ -219,24 +229,24 @@ def _report_unprepared(group: str, values: Mapping[str, str], own: set[str]) -> 
 
 
 def _report_denied_change(
-    error: KafkaError, group: str, given: Mapping[str, str], values: Mapping[str, str]
+    error: KafkaError, group: str, given: Mapping[str, str], risks: Mapping[str, str], *, is_unread: bool
 ) -> None:
+    """Raise SecurityError if the worker would lack a keyword's setting, or run with known `risks`."""
     advice = (
         f"Ask the cluster's operator for DESCRIBE_CONFIGS and ALTER_CONFIGS on group {group!r}, "
         "or let the operator set up the group, and pass configure=False."
     )
-    if given:
-        if isinstance(error, SecurityError):
-            raise error
-        raise SecurityError(
-            f"{error.code.name}: cannot set {', '.join(given)}. {advice}", error.code
-        ) from None
-    risks = ""
-    if values.get(_START) != "earliest":
-        risks += ", and may skip the tasks that were sent before now"
-    if not values.get(_DEAD_LETTER):
-        risks += ", and may drop failed tasks"
-    _log.warning("queue %s keeps the cluster's settings%s: %s. %s", group, risks, error.code.name, advice)
+    if isinstance(error, SecurityError) and (given or risks):
+        raise error
+    if given or risks:
+        reason = f"cannot set {', '.join(given or risks)}"
+        if not given:
+            reason += f", so queue {group!r} {', and '.join(risks.values())}"
+        raise SecurityError(f"{error.code.name}: {reason}. {advice}", error.code) from None
+    doubts = ""
+    if is_unread:
+        doubts = ", and may skip the tasks that were sent before now, and may drop failed tasks"
+    _log.warning("queue %s keeps the cluster's settings%s: %s. %s", group, doubts, error.code.name, advice)
 
 
 async def _dead_letter_setting(
@@ -271,6 +281,12 @@ async def _dead_letter_setting(
         is_settled = name == values[_DEAD_LETTER]  # the operator has prepared the topic
         if error.code not in DENIED or (_DEAD_LETTER in given and not is_settled):
             raise
+        if not is_settled and not own:
+            raise SecurityError(
+                f"{error.code.name}: queue {group!r} would drop failed tasks, because it cannot prepare the "
+                f"topic {name!r}. Let the operator run `kraft queues create`, or pass dead_letter=None.",
+                error.code,
+            ) from error
         if not is_settled:
             _log.warning("queue %s has no dead letter topic, and drops failed tasks: %s", group, error)
         return {}

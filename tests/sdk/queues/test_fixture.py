@@ -9,6 +9,8 @@ from kafkawire.versions.admin import UpgradeType
 from kraft.admin.operations.access.acl_selection import AclSelection
 from kraft.admin.operations.access.acls import create_acls
 from kraft.admin.operations.cluster.features import FeaturePlan, apply_feature_change
+from kraft.admin.operations.configs.changes import apply_config_change, plan_config_change
+from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.target import Target
 from kraft.testing import Cluster
 from tests.waiting import PATIENCE
@@ -44,6 +46,8 @@ async def test_a_worker_that_may_only_read_says_what_it_cannot_set(kafka: Cluste
         async with Target(kafka.settings(), timeout=PATIENCE) as operator:
             groups = [("group", "unprepared"), ("group", "q")]
             await create_acls(operator, AclSelection(["reader"], groups, ["describe-configs"]).expand())
+        with pytest.raises(kraft.SecurityError, match="would drop failed tasks"):
+            await jobs.queue("unprepared").open()
         async with jobs.queue("unprepared", configure=False):
             assert "queue unprepared has configure=False, and may skip the tasks" in caplog.text
             assert "and drops failed tasks" in caplog.text
@@ -68,6 +72,32 @@ async def test_a_worker_that_may_not_read_the_settings_says_that_they_are_unchec
     caplog.set_level("INFO", "kraft.sdk.queues")
     async with kraft.connect(kafka.settings("writer")) as k, k.topic(name).queue("q", configure=False):
         assert "queue q has configure=False, and may not read the group's settings" in caplog.text
+
+
+@pytest.mark.xdist_group("secure-kit")
+@pytest.mark.kafka(secure=True, brokers=1)
+async def test_a_worker_refuses_unsafe_settings_that_nobody_chose(kafka: Cluster) -> None:
+    name = await kafka.topic("jobs")
+    async with (
+        Target(kafka.settings(), timeout=PATIENCE) as admin,
+        kraft.connect(kafka.settings("writer")) as k,
+    ):
+
+        async def choose(key, value):
+            plan = await plan_config_change(admin, ConfigScope.GROUP, [name], {key: value})
+            await apply_config_change(admin, plan)
+
+        resources = [("group", name), ("topic", name)]
+        await create_acls(admin, AclSelection(["writer"], resources, ["read", "describe-configs"]).expand())
+        jobs = k.topic(name)
+        with pytest.raises(kraft.SecurityError, match="failed tasks"):
+            await jobs.queue(name).open()
+        await choose("share.auto.offset.reset", "latest")
+        with pytest.raises(kraft.SecurityError, match="runs the tasks of aborted transactions"):
+            await jobs.queue(name).open()
+        await choose("share.isolation.level", "read_committed")
+        async with jobs.queue(name):
+            pass
 
 
 async def test_a_worker_warns_if_the_cluster_has_no_dead_letters(caplog) -> None:

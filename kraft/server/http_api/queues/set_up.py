@@ -12,13 +12,11 @@ _ISOLATION: Final = "share.isolation.level"
 
 
 def needs_set_up(call: RestCall, queue: str) -> bool:
-    """Whether nobody has set up the queue, and the caller may."""
+    """Whether nobody has set up the queue, and the caller may see its settings."""
     if _ISOLATION in call.context.metadata.image.configs.group(queue):
         return False
-    return all(
-        call.callers.would_allow(call.caller, AuditedAction(operation, ResourceType.GROUP, queue))
-        for operation in (AclOperation.DESCRIBE_CONFIGS, AclOperation.ALTER_CONFIGS)
-    )
+    reading = AuditedAction(AclOperation.DESCRIBE_CONFIGS, ResourceType.GROUP, queue)
+    return call.callers.would_allow(call.caller, reading)
 
 
 async def set_up_queue(call: RestCall, queue: str, topic: str) -> None:
