@@ -59,8 +59,9 @@ async def set_quotas(
     controller_mutation_rate. Addresses have connection_creation_rate.
     """
     wanted = quotas.parse_quotas(QuotaHolder(user, client_id, ip), assignments(limits, "a quota"))
+    previewed = session.previewed(await quotas.limits_of(session.target, wanted.entity))
     if session.proceeds(f"limit {wanted.entity}"):
-        await quotas.set_quotas(session.target, wanted)
+        await quotas.replace_quotas(session.target, wanted, previewed)
         session.done(f"limited {wanted.entity}")
     else:
         await quotas.set_quotas(session.target, wanted, validate_only=True)

@@ -27,6 +27,7 @@ CHANGES = {
     "groups delete @": "groups reset @ --to 1 --execute",
     "groups delete-offsets @ @": "groups reset @ --to 1 --execute",
     "quotas delete --user @": "quotas set --user @ request_percentage=6",
+    "quotas set --user @ request_percentage=7": "quotas set --user @ request_percentage=6",
     "reassign apply to-2.json": "reassign apply to-3.json",
 }
 """A command, and the change that somebody else makes before its confirmation. `@` is the test's name."""

@@ -93,6 +93,16 @@ async def set_quotas(target: Target, quotas: ClientQuotas, *, validate_only: boo
     await _alter(target, quotas.entity, quotas.limits, validate_only=validate_only)
 
 
+async def limits_of(target: Target, entity: QuotaHolder) -> dict[str, float]:
+    """The limits that the entity has itself."""
+    return next((quotas.limits for quotas in await list_quotas(target) if quotas.entity == entity), {})
+
+
+async def replace_quotas(target: Target, wanted: ClientQuotas, previewed: Mapping[str, float]) -> None:
+    """Set limits, unless one that they overwrite differs from the entity's `previewed` limits."""
+    await _change_unless_stale(target, wanted.entity, wanted.limits, previewed)
+
+
 async def matching_holders(target: Target, given: QuotaHolder) -> list[QuotaHolder]:
     """The entities with quotas for which the patterns of `given` stand. No pattern matches DEFAULT_NAME."""
     if not any(map(is_pattern, given.names.values())):
@@ -117,7 +127,7 @@ async def matching_holders(target: Target, given: QuotaHolder) -> list[QuotaHold
 async def plan_quota_deletion(target: Target, entity: QuotaHolder, keys: Sequence[str] = ()) -> ClientQuotas:
     """The limits to delete: those of `keys`, or else all limits of the entity."""
     _check_entity(entity)
-    limits = next((quotas.limits for quotas in await list_quotas(target) if quotas.entity == entity), {})
+    limits = await limits_of(target, entity)
     missing = [key for key in keys if key not in limits]
     if missing or not limits:
         reason = f"{entity} has no {missing[0] if missing else 'quotas'}"
@@ -127,11 +137,17 @@ async def plan_quota_deletion(target: Target, entity: QuotaHolder, keys: Sequenc
 
 async def apply_quota_deletion(target: Target, plan: ClientQuotas) -> None:
     """Delete the limits, unless one has changed since the preview."""
-    holders = {quotas.entity: quotas.limits for quotas in await list_quotas(target, plan.entity)}
-    for key, limit in holders.get(plan.entity, {}).items():
-        if plan.limits.get(key, limit) != limit:
-            raise stale_plan(f"{key} of {plan.entity}")
-    await _alter(target, plan.entity, dict.fromkeys(plan.limits))
+    await _change_unless_stale(target, plan.entity, dict.fromkeys(plan.limits), plan.limits)
+
+
+async def _change_unless_stale(
+    target: Target, entity: QuotaHolder, changes: Mapping[str, float | None], previewed: Mapping[str, float]
+) -> None:
+    present = await limits_of(target, entity)
+    for key, wanted in changes.items():
+        if present.get(key) not in (previewed.get(key), wanted):
+            raise stale_plan(f"{key} of {entity}")
+    await _alter(target, entity, changes)
 
 
 def _check_entity(entity: QuotaHolder) -> None:
