@@ -27,6 +27,9 @@ async def export(
     only: Annotated[
         list[str] | None, typer.Option(metavar="SECTION,…", help=f"Some of {', '.join(SECTIONS)}")
     ] = None,
+    allow_incomplete: Annotated[
+        bool, typer.Option("--allow-incomplete", help="Print the rest if a part cannot be exported")
+    ] = False,
 ) -> None:
     """Print topics, configs, users, ACLs, quotas, mirrors and schemas as YAML, for `kraft apply`.
 
@@ -44,9 +47,13 @@ async def export(
         if error.kind is FailureKind.DENIED:
             error.next_step += " --only leaves out the sections that you may not read."
         raise
+    if found.gaps and not allow_incomplete:
+        reason = f"the export would be incomplete: {'; '.join(found.gaps)}"
+        advice = "Choose less with a pattern or --only, or pass --allow-incomplete."
+        raise OperationError(FailureKind.REFUSED, reason, advice)
     if session.output is OutputFormat.TABLE:
         session.output = OutputFormat.YAML
     session.show(found.document, list, found.labels)
-    session.warn(*found.warnings)
+    session.warn(*found.gaps, *found.warnings)
     if patterns and not found.labels:
         session.warn("no name matches")

@@ -166,6 +166,11 @@ def test_the_manuals_sample_gives_a_user_who_can_log_in_and_write(
     assert "--only" in offline_cli("export", *shop, status=5).stderr
 
     offline_cli(f"acls create --principal {name} --operation describe,describe-configs --cluster", *admin)
+    offline_cli(f"acls create --principal {name} --operation describe-configs --topic {name}*", *admin)
+    refused = offline_cli("export --only topics", *shop, status=1)
+    assert (refused.stdout, "would be incomplete" in refused.stderr) == ("", True)
+    for line in ("export --only topics --allow-incomplete", f"export {name}* --only topics"):
+        assert f"{name}-orders" in offline_cli(line, *shop).stdout
     offline_cli("diff", saved("topics: [@-new]"), *shop, status=3)
     offline_cli("apply --execute", saved("topics: [@-new]"), *shop, status=5)
 

@@ -31,15 +31,21 @@ from kraft.admin.operations.configs.reading import ConfigScope, resource_values
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.units import format_config_value
+from kraft.admin.operations.visibility import HIDDEN_TOPICS
 
 Document = dict[str, object]
 
 
 class Export(NamedTuple):
-    """A document, the labels of its resources, and a warning for each part that the document lacks."""
+    """A document, and the labels of its resources.
+
+    `gaps` name the parts that the document lacks. `warnings` name what no export by this login can have:
+    secrets, and topics within the patterns that ACLs may hide.
+    """
 
     document: Document
     labels: list[str]
+    gaps: list[str]
     warnings: list[str]
 
 
@@ -63,6 +69,9 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
         for key, value in resource.values.items()
         if value == HIDDEN and key not in PASSING_KEYS
     ]
+    if patterns and HIDDEN_TOPICS in gaps:
+        gaps.remove(HIDDEN_TOPICS)
+        warnings.append(HIDDEN_TOPICS)
     return Export(
         document_of(Inventory(chosen, snapshot.inventory.kinds, scope)),
         [
@@ -70,7 +79,8 @@ async def export_cluster(target: Target, kinds: Collection[Kind], patterns: Sequ
             for resource in chosen.values()
             if resource.values or resource.versions or resource.kind is Kind.ACL
         ],
-        [*gaps, *warnings],
+        gaps,
+        warnings,
     )
 
 
