@@ -100,6 +100,29 @@ async def test_the_old_site_copies_no_acl_from_a_standby_that_still_follows_it(t
         assert "revoked" not in str(await access_of(a))
 
 
+@pytest.mark.cluster
+async def test_a_reversal_fails_while_the_old_site_keeps_other_acls_or_quotas(tmp_path, monkeypatch):
+    async with (
+        running_side(tmp_path / "a", settings=ACLS) as a,
+        running_side(tmp_path / "b", settings=ACLS) as b,
+    ):
+        await a.kraft("topics create orders -p 1")
+        await a.append("orders", b"a")
+        await b.mirror(a, acls=True, quotas=True)
+        await b.has("orders", {0: b"a"})
+        reverse = f"mirrors reverse {MIRROR} --to {a.bootstrap} --execute --wait {PATIENCE:g}s"
+        await b.kraft(reverse)
+        await a.kraft(f"mirrors pause {MIRROR}")
+        await b.kraft("acls create --principal late --operation read --topic orders")
+        await b.kraft("quotas set --user late producer_byte_rate=1MiB")
+        with monkeypatch.context() as patch:
+            patch.setattr("kraft.admin.operations.mirrors.reversal.HANDOVER_WAIT", 0.1)
+            assert "still have 2 differences" in (await b.kraft(reverse, status=1)).stderr
+        await a.kraft(f"mirrors resume {MIRROR}")
+        await b.kraft(reverse)
+        assert await access_of(a) == await access_of(b)
+
+
 def on_cluster(principal, permission="allow"):
     return Acl(principal, "cluster", CLUSTER_NAME, "literal", permission, "alter", "*")
 
