@@ -151,6 +151,7 @@ async def consume(
         uncommitted=uncommitted,
     )
     style = _Style(output, None if template is None else RecordTemplate(template), pretty, file)
+    options.show_times(session, query)
     return await _consume(session, list(dict.fromkeys(topic)), query, style, group, peek)
 
 

@@ -164,6 +164,7 @@ async def copy(
         value_decoding=decoding_of(value_format),
         stable_only=stable_only,
     )
+    options.show_times(session, query)
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
     if translate:
         return await _translate(session, receiver, _by_destination(query, topics or [], pattern), translate)

@@ -6,8 +6,10 @@ from typing import Annotated, Final
 
 import typer
 
+from cli.frame.invocation import Invocation
 from kraft.admin.operations.errors import invalid
-from kraft.admin.operations.records.query import Decoding, RecordFilter, ValueFormat
+from kraft.admin.operations.records.query import Decoding, RecordFilter, RecordQuery, ValueFormat
+from kraft.admin.operations.units import format_time
 
 _RANGE: Final = "Range"
 _FILTER: Final = "Filter (all conditions must hold)"
@@ -192,3 +194,11 @@ def decoding_of(text: str) -> Decoding:
     if found is None:
         raise invalid(f"{text!r} is not a format", f"Use {_FORMATS}, or a schema file.")
     return Decoding(ValueFormat(found[1] or ValueFormat.AUTO), found[2], found[3])
+
+
+def show_times(session: Invocation, query: RecordQuery) -> None:
+    """Say how the times of --from and --until were understood, in a preview or on a terminal."""
+    bounds = {"from": query.start, "before": query.until}
+    times = [f"{word} {format_time(bound.value)}" for word, bound in bounds.items() if bound.kind == "time"]
+    if times and (session.is_preview or session.terminal.err.isatty()):
+        session.note(f"Selecting timestamps {' and '.join(times)}.")

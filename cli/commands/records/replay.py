@@ -132,6 +132,7 @@ async def replay(
 
 
 async def _preview_or_apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
+    options.show_times(session, plan.query)
     session.warn(*plan.notes)
     if plan.letters and plan.letters.replayed and not plan.letters.again:
         replayed = counted(plan.letters.replayed, "dead letter")
