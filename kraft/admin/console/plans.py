@@ -19,12 +19,16 @@ Applier = Callable[[], Coroutine[object, None, object]]
 
 
 class KeptPlan(msgspec.Struct):
-    """A change with its author, and the actions that the change needs. `run` is None until the start."""
+    """A change with its author, and the actions that the change needs. `run` is None until the start.
+
+    Two plans with the same `activity`, such as `a replay of dlq.jobs`, never run at once.
+    """
 
     principal: str
     actions: tuple[ResourceAction, ...]
     apply: Applier
     expires_at: float
+    activity: str | None = None
     run: asyncio.Task[object] | None = None
 
     @property
@@ -39,12 +43,14 @@ class PlanStore:
         self._monotonic = monotonic
         self._plans: dict[str, KeptPlan] = {}
 
-    def keep(self, principal: str, actions: tuple[ResourceAction, ...], apply: Applier) -> str:
+    def keep(
+        self, principal: str, actions: tuple[ResourceAction, ...], apply: Applier, activity: str | None = None
+    ) -> str:
         """Store a plan, and return its id."""
         if len(self._plans) >= MAX_PLANS:
             del self._plans[next(key for key, plan in self._plans.items() if not plan.is_running)]
         plan_id = secrets.token_hex(16)
-        self._plans[plan_id] = KeptPlan(principal, actions, apply, self._monotonic() + PLAN_SECONDS)
+        self._plans[plan_id] = KeptPlan(principal, actions, apply, self._monotonic() + PLAN_SECONDS, activity)
         return plan_id
 
     def find(self, plan_id: str, principal: str) -> KeptPlan:
@@ -57,7 +63,11 @@ class PlanStore:
     async def apply(self, plan: KeptPlan) -> object:
         """Start the plan unless it has started, and await its result. A cancelled caller stops nothing."""
         if plan.run is None:
-            if sum(kept_plan.is_running for kept_plan in self._plans.values()) >= MAX_RUNNING_PLANS:
+            running = [kept_plan for kept_plan in self._plans.values() if kept_plan.is_running]
+            if plan.activity and any(other.activity == plan.activity for other in running):
+                advice = "Wait for its end, and make a new preview."
+                raise ApiError(409, "conflict", f"{plan.activity} is running", advice)
+            if len(running) >= MAX_RUNNING_PLANS:
                 raise ApiError(429, "busy", f"{MAX_RUNNING_PLANS} plans are running", "Try again later.")
             plan.run = asyncio.create_task(plan.apply())
         return await shielded(plan.run)

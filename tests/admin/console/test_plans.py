@@ -10,6 +10,7 @@ from kraft.admin.operations.groups.offsets import commit_offsets
 from kraft.admin.operations.target import Target
 from tests.admin.console.calling import ApiClient, console_of
 from tests.admin.records.stored import fill_with_dead_letters
+from tests.waiting import until
 
 
 async def test_a_replay_writes_the_previewed_records_once(api: ApiClient, topic: str) -> None:
@@ -28,10 +29,36 @@ async def test_two_previews_of_the_same_dead_letters_send_them_once(
     await fill_with_dead_letters(target, topic, 2)
     previews = [await api.post(f"topics/{topic}.failed/replay") for _ in range(2)]
     assert [each["plan"]["destination"] for each in previews] == [topic, topic]
-    assert [(await api.apply(each))["count"] for each in previews] == [2, 0]
+    first, second = [await api.apply(preview) for preview in previews]
+    assert (first["count"], second["count"]) == (2, 0)
+    assert "2 previewed records not sent: another replay" in second["notes"][0]
     assert await api.values(topic) == ["0", "1"]
     records = (await api.get(f"topics/{topic}.failed/records"))["records"]
     assert [(each["origin"], each["replayed"]) for each in records] == [(topic, True)] * 2
+
+
+async def test_a_second_replay_hears_that_one_is_running(api: ApiClient, target: Target, topic: str) -> None:
+    await fill_with_dead_letters(target, topic, 2)
+    previews = [await api.post(f"topics/{topic}.failed/replay") for _ in range(2)]
+
+    async def confirm(preview):
+        async with api.http.post(f"/api/plans/{preview['id']}/apply", json={}) as response:
+            return response.status, await response.text()
+
+    answers = dict(await asyncio.gather(*map(confirm, previews)))
+    assert answers.keys() == {200, 409}
+    assert f"a replay of {topic}.failed is running" in answers[409]
+    assert await api.values(topic) == ["0", "1"]
+
+
+async def test_the_memory_of_replays_is_no_consumer(api: ApiClient, target: Target, topic: str) -> None:
+    for group in (f"kraft-replay.{topic}", topic):
+        await commit_offsets(target, group, {(topic, 0): 0})
+
+    async def consumers():
+        return [group["group_id"] for group in (await api.get(f"topics/{topic}"))["groups"]]
+
+    assert await until(consumers, lambda groups: topic in groups) == [topic]
 
 
 async def test_a_reset_goes_to_the_previewed_offsets(api: ApiClient, topic: str) -> None:

@@ -150,7 +150,9 @@ async def test_with_acls_a_header_alone_chooses_no_topic_and_marks_need_their_ri
             await fill(admin, topic)
         await fill_with_dead_letters(admin, name, 1)
         await grant(["read", "write"], ("topic", name), ("topic", failed))
-        assert "cannot be read" in (await cli.run(f"replay {failed}", *secured.flags(name))).stderr
+        unchecked = await cli.run(f"replay {failed} --execute", *secured.flags(name), status=5)
+        assert "cannot be read" in unchecked.stderr
+        assert "DESCRIBE_CONFIGS" in unchecked.stderr
         await grant(["describe-configs"], ("topic", name), ("topic", failed))
         replay = (f"replay {failed} --execute", *secured.flags(name))
         assert "remembering them needs READ on the group" in (await cli.run(*replay)).stderr

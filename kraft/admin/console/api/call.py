@@ -89,8 +89,13 @@ class ApiCall:
             raise OperationError(FailureKind.DECLINED, reason, "Give the name as `confirm`.")
 
     def preview[PlanT](
-        self, plan: PlanT, apply: Callable[[Target, PlanT], Coroutine[object, None, object]]
+        self,
+        plan: PlanT,
+        apply: Callable[[Target, PlanT], Coroutine[object, None, object]],
+        *,
+        activity: str | None = None,
     ) -> PlanPreview[PlanT]:
         """Keep a plan. Applying the plan will require every action that this call has required."""
         applier = partial(apply, self.target, plan)
-        return PlanPreview(self.console.plans.keep(self.user.principal, tuple(self._required), applier), plan)
+        plan_id = self.console.plans.keep(self.user.principal, tuple(self._required), applier, activity)
+        return PlanPreview(plan_id, plan)

@@ -198,7 +198,8 @@ async def preview_letter_replay(call: ApiCall, given: _LetterReplay) -> PlanPrev
             max_seconds=SCAN_SECONDS,
         )
     call.require_on_topics(AclOperation.WRITE, plan.destinations, "queue")
-    return call.preview(plan, partial(apply_dead_letter_replay, may_mark=may_mark(call, topic)))
+    apply = partial(apply_dead_letter_replay, may_mark=may_mark(call, topic))
+    return call.preview(plan, apply, activity=f"a replay of {topic}")
 
 
 async def _readable_delay_topics(call: ApiCall, given: _SomeTopics) -> list[CachedTopic]:

@@ -227,7 +227,8 @@ async def preview_replay(call: ApiCall, given: _Replay) -> PlanPreview[ReplayPla
         call.require(ResourceAction(AclOperation.WRITE, "TOPIC", topic))
         if plan.letters is not None and plan.letters.reads_tasks:
             call.require(ResourceAction(AclOperation.READ, "TOPIC", topic))
-    return call.preview(plan, partial(apply_replay, may_mark=may_mark(call, given.topic)))
+    apply = partial(apply_replay, may_mark=may_mark(call, given.topic))
+    return call.preview(plan, apply, activity=f"a replay of {given.topic}" if plan.letters else None)
 
 
 def may_mark(call: ApiCall, topic: str) -> bool:

@@ -24,6 +24,7 @@ from kraft.admin.operations.records.replay.letter_sending import (
     ReplayedFlags,
     read_marks,
     unmarked_note,
+    unsent_note,
 )
 from kraft.admin.operations.records.scanning.ranges import format_cursor, parse_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan
@@ -272,7 +273,7 @@ async def plan_dead_letter_replay(
             if destinations.total() == limit:
                 break
     removed = 0 if keeps_letters else sorter.removable
-    notes = [*sorter.notes(), *checks.notes]
+    notes = list(sorter.notes())
     if not marks and removed < destinations.total():
         notes.append(unmarked_note(topic.name))
     if scan.cursor and destinations.total() != limit:
@@ -350,10 +351,7 @@ async def apply_dead_letter_replay(
             raise
     notes = tuple(dict.fromkeys(plan.notes + (() if removed == plan.count else sender.notes)))
     if count < plan.count:
-        missing = counted(plan.count - count, "previewed task")
-        notes += (
-            f"{missing} not sent: another replay has sent them meanwhile, or they are gone or outdated",
-        )
+        notes += (unsent_note(plan.count - count, "task"),)
     return replace(
         plan,
         count=count,

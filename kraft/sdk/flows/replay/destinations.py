@@ -2,13 +2,14 @@
 
 import asyncio
 from collections.abc import Collection
-from contextlib import suppress
 from typing import Final
 
 from kafkawire.access.acls import AclOperation
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.errors import SecurityError
 from kraft.sdk.config_requests import TOPIC, describe_configs, lacks_permission
+from kraft.sdk.errors import DENIED
 from kraft.sdk.flows.replay.newer_records import RecordPlace, superseded_letters
 from kraft.sdk.runtime import ClientRuntime
 
@@ -16,10 +17,11 @@ REPLACES_VALUES: Final = "each replayed record replaces the newest value of its 
 
 
 class ReplayDestinations:
-    """Looks up each topic once for the records of `source`. `notes` has the doubts so far."""
+    """Looks up each topic once for the records of `source`."""
 
     def __init__(self, runtime: ClientRuntime, source: str, *, all_groups: bool) -> None:
-        self.notes: list[str] = []
+        self.unreadable: dict[str, KafkaError] = {}
+        """The topics whose cleanup policy is unknown, each with the reason."""
         self._runtime = runtime
         self._cluster = runtime.cluster
         self._source = source
@@ -31,19 +33,21 @@ class ReplayDestinations:
         """Look up a topic that gets records."""
         if topic in self._is_compacted:
             return
-        policy = await self._cleanup_policy(topic)
-        self._is_compacted[topic] = "compact" in (policy or "")
-        if policy is None:
-            self.notes.append(
-                f"the configs of {topic} cannot be read; in a compacted topic, {REPLACES_VALUES}"
-            )
+        policy = ""
+        try:
+            policy = await self._cleanup_policy(topic)
+        except KafkaError as error:
+            self.unreadable[topic] = error
+        self._is_compacted[topic] = "compact" in policy
 
     async def is_superseded(self, partition: int, offset: int, topic: str) -> bool:
         """Whether a dead letter's key had a newer record in the compacted `topic` at the first such question.
 
-        Raises KafkaError.
+        Raises KafkaError, also if it is unknown whether the topic is compacted.
         """
         await self.check(topic)
+        if topic in self.unreadable:
+            raise self.unreadable[topic]
         if not self._is_compacted[topic]:
             return False
         if topic not in self._superseded:
@@ -59,13 +63,20 @@ class ReplayDestinations:
         is_for_all = self._all_groups or self._is_compacted[topic] or None in groups
         return set() if is_for_all else set(filter(None, groups))
 
-    async def _cleanup_policy(self, topic: str) -> str | None:
-        with suppress(KafkaError, *CONNECTION_FAILURES):
+    async def _cleanup_policy(self, topic: str) -> str:
+        doubt = f"The configs of {topic!r} cannot be read. If it is compacted, {REPLACES_VALUES}."
+        try:
             async with asyncio.timeout(self._cluster.options.request_timeout):
                 if not await lacks_permission(self._cluster, topic, AclOperation.DESCRIBE_CONFIGS):
-                    for entry in await describe_configs(self._cluster, TOPIC, topic, ["cleanup.policy"]):
-                        return str(entry.value)
-        return None
+                    entries = await describe_configs(self._cluster, TOPIC, topic, ["cleanup.policy"])
+                    return ",".join(str(entry.value) for entry in entries)
+        except KafkaError as error:
+            if error.code not in DENIED:
+                raise
+        except CONNECTION_FAILURES as error:
+            raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"{doubt} Try again.") from error
+        advice = "Ask the cluster's operator for DESCRIBE_CONFIGS on that topic."
+        raise SecurityError(f"{doubt} {advice}", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
 def superseded_text(count: int) -> str:

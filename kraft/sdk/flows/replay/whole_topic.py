@@ -78,8 +78,6 @@ async def replay_topic[K, V](
         await replay.open()
         async for letter, place in await stack.enter_async_context(aclosing(chosen())):
             await replay.choose(letter, place if isinstance(place, str) else place.topic)
-        for note in replay.destinations.notes:
-            _log.warning("replay of %s: %s", topic.name, note)
         async for letter, place in await stack.enter_async_context(aclosing(chosen())):
             if await replay.passes_over(letter, place if isinstance(place, str) else place.topic):
                 continue

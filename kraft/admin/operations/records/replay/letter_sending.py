@@ -69,6 +69,12 @@ def unmarked_note(topic: str) -> str:
     )
 
 
+def unsent_note(count: int, noun: str) -> str:
+    """The remark for a replay that has sent `count` fewer than its preview."""
+    missing = counted(count, f"previewed {noun}")
+    return f"{missing} not sent: another replay has sent them meanwhile, or they are gone or outdated"
+
+
 class ReplayedFlags:
     """Sets `replayed` in the dead letters of one search. Without marks, that field stays None."""
 
@@ -212,14 +218,17 @@ class LetterSender(DeadLetterReplay):
             raise error
         self.is_marking = False
 
-    def report(self, destination: str) -> ProduceReport:
+    def report(self, destination: str, previewed: int) -> ProduceReport:
         """The written records. The report has offsets only if all records went to one topic."""
         written: dict[int, WrittenRange] = {}
         if len(self.sent) == 1:
             for batch in self.stored:
                 add_written(written, batch)
         partitions = tuple(written[partition] for partition in sorted(written))
-        return ProduceReport(destination, self.sent.total(), partitions, self.notes)
+        notes = self.notes
+        if (missing := previewed - self.sent.total() - self._orphans) > 0:
+            notes += (unsent_note(missing, "record"),)
+        return ProduceReport(destination, self.sent.total(), partitions, notes)
 
     @property
     def notes(self) -> tuple[str, ...]:

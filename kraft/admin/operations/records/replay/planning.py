@@ -129,7 +129,10 @@ class _Destinations:
 
     async def notes(self) -> tuple[str, ...]:
         """Raises OperationError for a partition that a topic lacks, and for a harmful write."""
-        notes = tuple(self.shared.notes)
+        notes = tuple(
+            f"the configs of {topic} cannot be read; in a compacted topic, {REPLACES_VALUES}"
+            for topic in self.shared.unreadable
+        )
         for topic, check in self._checks.items():
             select_partitions(await known_topic(self._target, topic), self._partitions[topic])
             check.require_room()

@@ -39,7 +39,7 @@ async def apply_replay(
         )
         async with sender:
             await _send_letters(target, plan, sender, on_progress)
-        return sender.report(plan.destination)
+        return sender.report(plan.destination, plan.count)
     scan = await TopicScan.prepare(target, query)
     require_online(query.topic, scan.resolved.offline)
     if (scan.resolved.topic.topic_id.hex(), scan.resolved.ranges) != (
