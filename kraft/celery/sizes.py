@@ -11,7 +11,7 @@ from kafkawire.priorities import DELAY_PREFIX
 from kraft.celery.options import LARGE_RECORD, TransportOptions
 from kraft.sdk.config_requests import TOPIC, alter_configs, await_configs, leaders_of
 from kraft.sdk.errors import RecordTooLargeError, explained
-from kraft.sdk.flows.dead_letters import REASON_BYTES
+from kraft.sdk.flows.side_topics import REASON_BYTES
 from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)

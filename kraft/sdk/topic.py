@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.errors import OutcomeUnknownError, replaced
-from kraft.sdk.arrow.extra import DECIMAL_SCALE, frame_builder
+from kraft.sdk.arrow.decimals import DECIMAL_SCALE
+from kraft.sdk.arrow.extra import frame_builder
 from kraft.sdk.errors import TopicExistsError, UsageError, explain, explained
 from kraft.sdk.outgoing import (
     EncodedChunk,

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Unpack
 
 from kafkawire.errors import KafkaError
-from kraft.sdk.arrow.extra import DECIMAL_SCALE
+from kraft.sdk.arrow.decimals import DECIMAL_SCALE
 from kraft.sdk.outgoing import HeadersLike, RecordMetadata
 from kraft.sdk.topic import AsyncTopic
 from kraft.sync.loop_thread import LoopSource, LoopThread

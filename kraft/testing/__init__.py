@@ -3,10 +3,10 @@
 Each name loads its module on first use, because every pytest run imports this package for the plugin.
 """
 
-import os
-import tempfile
 from importlib import import_module
 from typing import TYPE_CHECKING
+
+from kraft.testing.redirection_file import own_path as _name_redirection_file
 
 _EXPORTS = {
     "simulated": "kraft.testing.virtual.histories",
@@ -47,15 +47,5 @@ else:
         return list(_EXPORTS)
 
 
-def _redirection_file() -> str:
-    """The path of this process's file for `kraft.sdk.redirections`. A variable names it to children."""
-    paths = list(filter(None, os.environ.get("_KRAFT_REDIRECTIONS", "").split(os.pathsep)))
-    ending = f"-{os.getpid()}.json"
-    if not paths or not paths[0].endswith(ending):
-        name = f"kraft-redirections-{os.urandom(12).hex()}{ending}"
-        paths.insert(0, os.path.join(tempfile.gettempdir(), name))
-        os.environ["_KRAFT_REDIRECTIONS"] = os.pathsep.join(paths)
-    return paths[0]
-
-
-_redirection_file()  # before a test starts a fork server or a pool, whose processes keep their environment
+# The name must be set before a test starts a fork server or a pool, whose processes keep their environment.
+_name_redirection_file()

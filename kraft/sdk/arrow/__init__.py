@@ -1,1 +1,1 @@
-"""Reads records into Arrow tables. Only `extra` can be imported without pyarrow."""
+"""Reads records into Arrow tables. Only `extra` and `decimals` can be imported without pyarrow."""

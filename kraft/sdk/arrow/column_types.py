@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from msgspec import inspect
 
-from kraft.sdk.arrow.extra import DECIMAL_DIGITS
+from kraft.sdk.arrow.decimals import DECIMAL_DIGITS
 from kraft.sdk.arrow.untyped import as_text
 from kraft.sdk.record_types import (
     asked_name,

@@ -1,15 +1,12 @@
 """The entry to Arrow, which loads pyarrow on first use."""
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
+from kraft.sdk.arrow.decimals import DECIMAL_DIGITS
 from kraft.sdk.errors import UsageError
 
 if TYPE_CHECKING:
     from kraft.sdk.arrow.frames import FrameBuilder, RecordSource
-
-DECIMAL_DIGITS: Final = 38
-DECIMAL_SCALE: Final = 18
-"""The default number of a decimal's digits that lie after the point."""
 
 
 def frame_builder(source: RecordSource[Any, Any], *, headers: bool, decimal_scale: int) -> FrameBuilder:

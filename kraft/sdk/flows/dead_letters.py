@@ -18,9 +18,6 @@ _TOPIC_NAME = re.compile(rb"[\w.-]{1,249}")
 _LONGEST_TEXT = 2000
 """Characters of one header."""
 
-REASON_BYTES = 64 * 1024
-"""An upper bound for the headers that a dead letter adds."""
-
 _Headers = Iterable[tuple[str, bytes | None]]
 
 

@@ -22,13 +22,13 @@ from kraft.client.group_consumer import Partitions
 from kraft.client.producing.batches import headers_size, record_size
 from kraft.sdk.django_connections import with_usable_connections
 from kraft.sdk.errors import CLOSED, ClientClosedError, HandlerError, HandlerTimeoutError, UsageError
-from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter
+from kraft.sdk.flows.dead_letters import dead_letter
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.handled_records import HandledRecord, decoded_copy
 from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
-from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.flows.side_topics import REASON_BYTES, SideTopics
 from kraft.sdk.flows.writer import encoded_size
 from kraft.sdk.health import Vitals
 from kraft.sdk.outages import OutageWait

@@ -30,6 +30,9 @@ from kraft.sdk.runtime import ClientRuntime
 
 _log = logging.getLogger(__name__)
 
+REASON_BYTES = 64 * 1024
+"""An upper bound for the headers that a dead letter adds."""
+
 _CHECK_INTERVAL = 0.5
 """Seconds between checks whether a write waits for a deleted topic."""
 _FITTING_WAIT = 2.0

@@ -4,8 +4,7 @@ from collections.abc import Sequence
 
 from kraft.client.producing.batches import headers_size, record_size
 from kraft.client.sharing.deliveries import Delivery
-from kraft.sdk.flows.dead_letters import REASON_BYTES
-from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.flows.side_topics import REASON_BYTES, SideTopics
 from kraft.sdk.runtime import ClientRuntime
 
 

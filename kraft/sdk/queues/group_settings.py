@@ -26,9 +26,8 @@ from kraft.sdk.config_requests import (
     leaders_of,
 )
 from kraft.sdk.errors import DENIED
-from kraft.sdk.flows.dead_letters import REASON_BYTES
 from kraft.sdk.flows.durations import seconds
-from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.flows.side_topics import REASON_BYTES, SideTopics
 from kraft.sdk.queues.options import QueueOptions
 from kraft.sdk.runtime import ClientRuntime
 

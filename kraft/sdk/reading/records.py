@@ -15,7 +15,8 @@ from kafkawire.errors import KafkaError
 from kafkawire.task_errors import dead_letter_error
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import TopicPartition
-from kraft.sdk.arrow.extra import DECIMAL_SCALE, frame_builder
+from kraft.sdk.arrow.decimals import DECIMAL_SCALE
+from kraft.sdk.arrow.extra import frame_builder
 from kraft.sdk.errors import DeserializationError, UsageError
 from kraft.sdk.reading.decoded import DecodedTopic
 from kraft.sdk.serializers import BYTES

@@ -13,7 +13,7 @@ from kraft.sdk.errors import UsageError
 from kraft.sdk.redirections import with_cluster
 from kraft.sdk.settings import ClientSettings
 from kraft.sync.client import SyncClient
-from kraft.testing import _redirection_file
+from kraft.testing.redirection_file import own_path
 
 _OPEN_BLOCKS: dict[object, tuple[str, Mapping[str, object]]] = {}
 """The replaced address and its replacement for each open block, outermost first."""
@@ -57,7 +57,7 @@ def _told_to_children(address: str, of_cluster: Mapping[str, object]) -> Iterato
 
 def _write_file() -> None:
     """The file has passwords, so only its owner may read it. It stays until the exit, to keep its name."""
-    path = _redirection_file()
+    path = own_path()
     _remove_at_exit(path, os.getpid())
     descriptor, draft = tempfile.mkstemp(dir=os.path.dirname(path))
     with open(descriptor, "w", encoding="utf-8") as file:

@@ -43,7 +43,8 @@ def test_the_plugin_gives_way_and_imports_nothing(
         def test_own(kafka):
             assert kafka == "own"
             ours = {name for name in sys.modules if name.startswith(("kraft", "kafkawire", "msgspec"))}
-            assert ours == {"kraft", "kraft.testing", "kraft.testing.plugin"}
+            kit = {"kraft.testing", "kraft.testing.plugin", "kraft.testing.redirection_file"}
+            assert ours == {"kraft", *kit}
     """
     assert "1 passed in" in run_pytest(tmp_path, {home: OWN_FIXTURE, "test_it.py": tests}, *arguments)
 
