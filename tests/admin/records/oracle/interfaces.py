@@ -150,9 +150,7 @@ async def replay(tools, topic, selection):
 
 
 def _as_rows(topic, records):
-    return (
-        _as_table(topic, records) if topic.is_compacted else [record for record in records if record.number]
-    )
+    return _as_table(topic, records) if topic.has_upserts else [record for record in records if record.number]
 
 
 @interface("since", "until", "least_price", view=_as_rows)

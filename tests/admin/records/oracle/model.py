@@ -24,7 +24,8 @@ class WrittenTopic:
 
     name: str
     records: list[Written] = field(default_factory=list)
-    is_compacted: bool = False
+    has_upserts: bool = False
+    """Whether SQL shows only the latest row of each key: in a compacted topic, except on Apache Kafka."""
     offline: frozenset[int] = frozenset()
 
 

@@ -106,9 +106,10 @@ async def test_a_transaction_that_ends_during_the_read(scene, monkeypatch):
 
 
 @pytest.mark.parametrize("seed", [0])
-async def test_a_compacted_topic(scene):
+async def test_a_compacted_topic(scene, kind):
     tools, generator = scene
     await generator.create(compacted=True)
+    generator.topic.has_upserts = kind == "kraft"
     await generator.write(30)
     await generator.compact()
     await generator.transact()

@@ -41,7 +41,6 @@ class TopicGenerator:
                 "delete_retention_ms": str(100_000 * _DAY_MS),
             }
         await fill(self._target, self.topic.name, partitions=PARTITIONS, **configs)
-        self.topic.is_compacted = compacted
         self._plain = await self._stack.enter_async_context(IdempotentProducer(self._target.cluster))
 
     async def write(self, count: int) -> None:
