@@ -289,7 +289,7 @@ class Lane:
         cluster = self._context.cluster
         self._leader = cluster.known_leader(self.topic, self.partition)
         if self._leader is not None:
-            self._seen_topic = cluster.topics[self.topic]
+            self._seen_topic = cluster.topics.get(self.topic, self._seen_topic)
         return self._leader
 
     def next_batch(self) -> bytes | None:
