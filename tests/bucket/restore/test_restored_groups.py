@@ -138,13 +138,14 @@ def test_no_fault_lets_the_topic_serve_without_its_groups(seed):
     victim = cluster.machines[rng.choice(cluster.brokers)]
     victim.crash(power_lost=rng.random() < 0.5)
 
-    async def first_answer(client):
-        while True:
+    def first_answer():
+        for _ in range(100):
             with suppress(*FAILURES):
-                return await committed(client, "billing")
-            await asyncio.sleep(0.1)
+                return cluster.do(lambda client: committed(client, "billing"))
+            world.run_for(0.1)
+        pytest.fail("the group gets no answer")
 
-    assert cluster.do(first_answer) == 6
+    assert first_answer() == 6
     victim.start()
     await_logs(cluster)
     assert cluster.do(lambda client: committed(client, "exact")) == 4
