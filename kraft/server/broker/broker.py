@@ -554,7 +554,7 @@ class BrokerServer:
             syncs=self._replication.syncs,
             open_store=network.open_store,
             overdue_erasures=self._overdue_erasures,
-            groups=lambda: self.groups,
+            groups=lambda: self._coordination.groups,
             queues=lambda: self.context.shares.groups,
         )
         iceberg = Iceberg(self, base, bucket)
@@ -562,14 +562,18 @@ class BrokerServer:
         self.cleaner = self._maintenance.cleaner
         self._eraser = LogEraser(base, self._maintenance.durability)
         self._liveness = _liveness(base, self._replication, self._roles_changed)
-        self._coordination = _coordination(base, self._liveness.lease, self._share_states_pending)
+        self._coordination: _Coordination = _coordination(
+            base, self._liveness.lease, self._share_states_pending
+        )
         self._feed = MetadataFeed(
             links.peers, self, lambda: base.directories.memory.metadata_id, self._leader_changed, links.follow
         )
         self._latest: MetadataImage | None = None
 
         # The parts that the node, its status and its metrics use.
-        self.context = _context(base, self._coordination, self._maintenance, bucket, iceberg, network)
+        self.context: BrokerContext = _context(
+            base, self._coordination, self._maintenance, bucket, iceberg, network
+        )
         self._clients = ClientService(
             self.context, self._coordination.producer_ids, network.clients, self._maintenance.durability.syncs
         )

@@ -361,7 +361,8 @@ async def test_a_job_does_not_wait_for_ever_for_a_refused_record(sim: Simulation
         await k.topic("orders").send(b"without a key", after=0.01)
         await sim.elapse(0.1)
         start = sim.now
-        assert [tx async for tx in k.topic("orders").process(group="g", until_end=True)] == []
+        with pytest.raises(kraft.UnreachableError, match="delayed records of orders are due"):
+            await anext(aiter(k.topic("orders").process(group="g", until_end=True)))
         assert 2 < sim.now - start < 5
 
 

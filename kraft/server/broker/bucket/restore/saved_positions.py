@@ -10,6 +10,7 @@ import msgspec
 from coordinator.decision import LogRecord
 from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, OffsetKey, decode_key, decode_offset
 from coordinator.share_state.batches import unpack
+from coordinator.share_state.commands import PackedState
 from coordinator.share_state.formats import key_of, topic_of
 from coordinator.share_state.mirrored import Finished
 from coordinator.share_state.shard import ShareStateConfig, ShareStateShard
@@ -145,5 +146,5 @@ class _ShareStates:
             if start.offset != UNSET:
                 leader_epoch = self._shard.summary(start.name).leader_epoch
                 state = self._shard.read(start.name, leader_epoch, now=0.0, now_ms=0).reply
-                assert state is not None
+                assert isinstance(state, PackedState)
                 yield start.name, Finished.of_batches(start.offset, unpack(state.batches))
