@@ -53,10 +53,11 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     may_be_new = topics or isinstance(goal, ToSaved)
     group = await (find_group if may_be_new else describe_group)(target, group_id)
     current = _current_offsets(group)
+    unsaved = _unsaved_partitions(goal, current)
     if topics:
         described, partitions = await named_partitions(target, topics)
     elif isinstance(goal, ToSaved):
-        described, partitions = await _saved_partitions(target, goal)
+        described, partitions = await _saved_partitions(target, goal.offsets.keys() | unsaved)
     else:
         described = await fetch_topics(target, (name for name, _ in current))
         partitions = [key for topic in described for key in select_partitions(topic)]
@@ -71,6 +72,9 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     if isinstance(goal, ShiftBy):
         _require_offsets(current, [key for key in partitions if starts[key] < ends[key]])
         partitions = [key for key in partitions if current.get(key) is not None]
+    restarted = {key: starts[key] for key in partitions if key in unsaved}
+    if isinstance(goal, ToSaved):
+        goal = ToSaved(goal.offsets | restarted)
     changes = tuple(
         change
         for key in partitions
@@ -84,20 +88,30 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         changes=changes,
         replayed=sum(max(0, -planned.distance) for planned in changes),
         skipped=sum(max(0, planned.distance) for planned in changes),
-        warnings=_warnings(group, changes, len(partitions)),
+        warnings=_warnings(group, changes, chosen=len(partitions), restarted=len(restarted)),
         topic_ids=_topic_ids(described),
         time_ms=goal.timestamp if isinstance(goal, ToTime) and goal.timestamp >= 0 else None,
     )
 
 
-async def _saved_partitions(target: Target, goal: ToSaved) -> tuple[list[CachedTopic], list[PartitionKey]]:
+def _unsaved_partitions(goal: ResetGoal, current: Mapping[PartitionKey, int | None]) -> set[PartitionKey]:
+    """The partitions whose present offsets would skip records that the saved group has not read."""
+    if not isinstance(goal, ToSaved):
+        return set()
+    placed = {key for key, offset in current.items() if offset is not None}
+    return {(name, index) for name, index in placed - goal.offsets.keys() if name in goal.whole_topics}
+
+
+async def _saved_partitions(
+    target: Target, saved: set[PartitionKey]
+) -> tuple[list[CachedTopic], list[PartitionKey]]:
     """The topics and partitions of saved offsets. Raises OperationError if one of them is missing."""
-    described = await fetch_topics(target, (name for name, _ in goal.offsets))
+    described = await fetch_topics(target, (name for name, _ in saved))
     existing = {key for topic in described for key in select_partitions(topic)}
-    for name, index in sorted(goal.offsets.keys() - existing):
+    for name, index in sorted(saved - existing):
         reason = f"the offsets include {name}-{index}, which does not exist"
         raise OperationError(FailureKind.NOT_FOUND, reason, "Name the topics to reset.")
-    return described, sorted(goal.offsets)
+    return described, sorted(saved)
 
 
 def _require_offsets(current: Mapping[PartitionKey, int | None], partitions: Sequence[PartitionKey]) -> None:
@@ -128,7 +142,10 @@ async def apply_reset(target: Target, plan: ResetPlan) -> ResetPlan:
 
 def saved_offsets(group: GroupDetails) -> ToSaved:
     """The goal that restores the offsets of a group's description."""
-    return ToSaved({key: offset for key, offset in _current_offsets(group).items() if offset is not None})
+    return ToSaved(
+        {key: offset for key, offset in _current_offsets(group).items() if offset is not None},
+        whole_topics=frozenset(partition.topic for partition in group.offsets),
+    )
 
 
 def _current_offsets(group: GroupDetails | None) -> dict[PartitionKey, int | None]:
@@ -158,7 +175,9 @@ async def named_partitions(
     return list(topics.values()), sorted(partitions)
 
 
-def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chosen: int) -> tuple[str, ...]:
+def _warnings(
+    group: GroupDetails | None, changes: Sequence[OffsetChange], *, chosen: int, restarted: int
+) -> tuple[str, ...]:
     warnings = []
     if group is None:
         warnings.append("The group does not exist. The reset creates a consumer group.")
@@ -174,6 +193,8 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
         warnings.append(
             f"The target is outside the log in {clamped} of {chosen} partitions. The nearest offset is used."
         )
+    if restarted:
+        warnings.append(f"{restarted} of {chosen} partitions have no saved offset, and go to the beginning.")
     if left_out := chosen - len(changes):
         warnings.append(
             f"The reset leaves out {left_out} of {chosen} partitions, which have no saved offset."

@@ -39,9 +39,13 @@ class ShiftBy(msgspec.Struct, frozen=True):
 
 
 class ToSaved(msgspec.Struct, frozen=True):
-    """An offset for each (topic, partition), from a file or from another group."""
+    """An offset for each (topic, partition), from a file or from another group.
+
+    In `whole_topics`, the saved group has read nothing of a partition without an offset.
+    """
 
     offsets: dict[tuple[str, int], int]
+    whole_topics: frozenset[str] = frozenset()
 
 
 ResetGoal = ToTime | ToOffset | ShiftBy | ToSaved

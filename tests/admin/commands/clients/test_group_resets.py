@@ -126,3 +126,14 @@ async def test_a_refused_commit_counts_the_offsets_that_were_written(target, top
 def test_a_unix_time_in_place_of_an_offset_skips_nothing(cli, group, number):
     assert f"@{FIRST_TIME}" in cli("groups reset --execute", group, "--to", number, status=2).stderr
     assert committed(cli, group) == [4, 7]
+
+
+def test_an_undo_skips_nothing_in_a_partition_that_had_no_offset(cli, topic, tmp_path):
+    cli(f"groups reset {topic} --topic {topic}:0 --to 1 --execute")
+    saved = tmp_path / "saved.json"
+    saved.write_text(cli("groups describe -o json", topic).stdout)
+    for choice in ("", f"--topic {topic}"):
+        cli(f"groups reset {topic} --to end --execute")
+        undo = cli(f"groups reset {topic} {choice} --execute --to-file", saved)
+        assert committed(cli, topic) == [1, 0]
+        assert "1 of 2 partitions have no saved offset" in undo.stderr
