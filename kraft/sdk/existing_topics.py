@@ -52,10 +52,10 @@ def weaker_keys(actual: Mapping[str, str], wanted: Mapping[str, str]) -> Iterato
         unwanted = policy - _policy(wanted)
         if "compact" in unwanted or ("delete" in unwanted and expires):
             yield _POLICY
-    if _MIN_ISR in named and _limit(actual[_MIN_ISR]) < _limit(wanted[_MIN_ISR], unreadable=0):
+    if _MIN_ISR in named and _limit(actual[_MIN_ISR]) < _limit(wanted[_MIN_ISR]):
         yield _MIN_ISR
     for key in _RETENTION:
-        if key in named and expires and _limit(actual[key]) < _limit(wanted[key], unreadable=0):
+        if key in named and expires and _limit(actual[key]) < _limit(wanted[key]):
             yield key
 
 
@@ -63,8 +63,8 @@ def _policy(configs: Mapping[str, str]) -> set[str]:
     return {word.strip() for word in configs.get(_POLICY, "").split(",")}
 
 
-def _limit(text: str, unreadable: float = math.inf) -> float:
-    """The number in a setting, in which a negative number means no limit."""
+def _limit(text: str) -> float:
+    """The number in a setting. A negative number means no limit, and so may a text that is no number."""
     with suppress(ValueError):
         return math.inf if float(text) < 0 else float(text)
-    return unreadable
+    return math.inf

@@ -51,6 +51,7 @@ async def test_exist_ok_refuses_a_topic_that_is_less_safe(bootstrap: str, name: 
     [
         ({}, {"retention.ms": "-1"}, True),
         ({}, {"retention.ms": "100"}, False),
+        ({}, {"retention.ms": "30d"}, True),
         ({"retention.ms": "-1"}, {"retention.ms": "500"}, False),
         ({"retention.bytes": "5"}, {"retention.bytes": "6"}, True),
         ({"cleanup.policy": "compact"}, {"retention.ms": "-1"}, False),
