@@ -54,6 +54,27 @@ async def test_all_comparisons_with_a_number_have_one_reading(spelled):
     assert await passes(RecordFilter(fields=('amount="10"',)), value) == (spelled == '"10"')
 
 
+@pytest.mark.parametrize(
+    ("spelled", "order"),
+    [
+        ("2025-01-31T23:30:00-05:00", 1),
+        ("2025-02-01T09:00:00+09:00", -1),
+        ("2025-02-01 02:00:00", 1),
+        ("2025-02-01T02:30:00.000+0100", 0),
+        ("2025-02-01T01:30:00.000000001Z", 1),
+        ("2025-02-01", -1),
+        ("2025-02-30", 1),
+    ],
+)
+async def test_all_comparisons_with_a_time_have_one_reading(spelled, order):
+    value = json.dumps({"at": spelled}).encode()
+    for sign, compare in {"=": eq, "!=": ne, "<": lt, "<=": le, ">": gt, ">=": ge}.items():
+        assert await passes(RecordFilter(fields=(f"at{sign}2025-02-01T01:30:00Z",)), value) == compare(
+            order, 0
+        )
+    assert not await passes(RecordFilter(fields=('at="2025-02-01T01:30:00Z"',)), value)
+
+
 async def test_fields_are_found_in_decoded_values_and_never_in_broken_values():
     wanted = RecordFilter(fields=("id=42",))
     assert await passes(wanted, b'{"id":4.2e1}')

@@ -3,8 +3,9 @@
 import operator
 import re
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from decimal import Decimal, InvalidOperation
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -27,6 +28,9 @@ _PLAIN_NAME: Final = re.compile(r'[^\s."\[\]=!<>~]+')
 _DEEPEST_PATH: Final = 10
 _QUOTING: Final = "Join conditions with && or ||, and put a text in double quotes."
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_TIME: Final = re.compile(
+    r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d(?P<fraction>\.\d+)?)?(Z|[-+]\d\d(:?\d\d)?)?)?", re.ASCII
+)
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "<": operator.lt,
     "<=": operator.le,
@@ -96,6 +100,8 @@ class FieldCondition:
     A bare number compares with numbers, and with texts that spell a number: `id=42` finds 42, 42.0 and
     "42.00". `id="42"` finds only that text. A document without the field never matches.
 
+    Two times in ISO 8601 compare as instants, except that a quoted time equals only its own text.
+
     A bare operand that looks like syntax is a text, and gives a `doubt`.
     """
 
@@ -111,6 +117,8 @@ class FieldCondition:
         written = found["operand"] or ""
         self._operand = _scalar(written)
         self._text = self._operand if isinstance(self._operand, str) else written
+        is_exact_text = self._text != written and self.sign not in _ORDERS
+        self._instant = None if is_exact_text else _as_instant(self._text)
         self.doubt: str | None = None
         if self._operand == written and (_SYNTAX.search(written) or (not written and self.sign in _ORDERS)):
             self.doubt = f"{text!r} compares {self.name} with the literal text {written!r}. {_QUOTING}"
@@ -118,7 +126,7 @@ class FieldCondition:
     @property
     def needle(self) -> bytes:
         """Bytes that every matching document holds, unless the document has a backslash."""
-        if self.sign == "=" and isinstance(self._operand, str):
+        if self.sign == "=" and isinstance(self._operand, str) and self._instant is None:
             return self._text.encode()
         return max((step for step in self._path if isinstance(step, str)), key=len, default="").encode()
 
@@ -162,11 +170,15 @@ class FieldCondition:
         if _is_number(self._operand):
             number = _as_number(value)
             return number is not None and _ORDERS[self.sign](number, self._operand)
+        if self._instant and (instant := _as_instant(value)):
+            return _ORDERS[self.sign](instant, self._instant)
         return isinstance(value, str) and _ORDERS[self.sign](value, self._text)
 
     def _equals(self, value: object) -> bool:
         if _is_number(self._operand):
             return _as_number(value) == self._operand
+        if self._instant:
+            return _as_instant(value) == self._instant
         if isinstance(value, str):
             return value == self._text
         return value == self._operand and isinstance(value, bool) == isinstance(self._operand, bool)
@@ -206,3 +218,21 @@ def _as_number(value: object) -> object:
     if isinstance(value, str):
         return _exact_number(value) if _NUMBER.fullmatch(value) else None
     return value if _is_number(value) else None
+
+
+class _Instant(NamedTuple):
+    """A time with all digits of its second."""
+
+    second: datetime
+    fraction: Decimal
+
+
+def _as_instant(value: object) -> _Instant | None:
+    """The one reading of a value as a time, or None. A time without a zone is in UTC, as in SQL."""
+    if not isinstance(value, str) or (found := _TIME.fullmatch(value)) is None:
+        return None
+    try:
+        time = datetime.fromisoformat(value)
+    except ValueError:  # such as February 30
+        return None
+    return _Instant(time.replace(microsecond=0, tzinfo=time.tzinfo or UTC), Decimal(found["fraction"] or 0))
