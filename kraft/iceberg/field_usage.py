@@ -23,6 +23,8 @@ class Use(Flag):
     ORDERED = auto()
     """The field is sorted, compared by `<` and its like, or used like a number."""
     TESTED_FOR_NULL = auto()
+    TOLD_APART = auto()
+    """The field is grouped, made distinct, or equated with something else than a number."""
 
 
 _ORDERING: Final = re.compile(
@@ -130,15 +132,30 @@ class FieldUsage:
             for item in node["select_list"]:
                 result += self._selected(item, scope)
             self._evaluate_all({key: node[key] for key in node if key not in _CLAUSES_APART}, scope)
+            self._note_groups(node, result, scope)
         else:
             for part in filter(None, node.get("children") or map(node.get, ("left", "right"))):
                 is_by_name = node.get("setop_type") == "UNION_BY_NAME"
                 result = _united(result, self._query(part, scope), is_by_name=is_by_name)
             scope = scope.within(result)
+            if node.get("setop_all") is False:
+                self._note(Use.TOLD_APART, _joined(result))
         for modifier in node["modifiers"]:
+            if modifier["type"] == "DISTINCT_MODIFIER":
+                keys = [self._sort_key(key, result, scope) for key in modifier["distinct_on_targets"]]
+                self._note(Use.TOLD_APART, _NONE.union(*keys) if keys else _joined(result))
             for order in modifier.get("orders", ()):
                 self._note(Use.ORDERED, self._sort_key(order["expression"], result, scope))
         return result
+
+    def _note_groups(self, node: SyntaxNode, result: Sequence[_Column], scope: _Scope) -> None:
+        """GROUP BY may name a column of the result by its number. ALL stands for the plain columns."""
+        keys = node["group_expressions"]
+        if node["aggregate_handling"] == "FORCE_AGGREGATES":
+            keys = [item for item in node["select_list"] if item["class"] in ("COLUMN_REF", "STAR")]
+        for key in keys:
+            fields = self._sort_key(key, result, scope) if _is_number(key) else self._evaluate(key, scope)
+            self._note(Use.TOLD_APART, fields)
 
     def _sort_key(self, node: SyntaxNode, result: Sequence[_Column], scope: _Scope) -> _Fields:
         """In ORDER BY, a number, a plain name and ALL stand for columns of the result."""
@@ -157,7 +174,7 @@ class FieldUsage:
                 both = left + self._table(node["right"], scope.within(left))
                 self._evaluate_all(node["condition"], scope.within(both))
                 for name in node["using_columns"]:
-                    self._note(Use.READ | Use.EQUATED, _resolved([name], scope.within(both)))
+                    self._note(Use.READ | Use.EQUATED | Use.TOLD_APART, _resolved([name], scope.within(both)))
                 return both
             case "BASE_TABLE":
                 name = tuple(map(str.casefold, table_name(node)))
@@ -229,6 +246,8 @@ class FieldUsage:
                 fields = _joined(self._query(node["subquery"]["node"], scope))
                 operands = [*self._evaluate_all(node.get("child"), scope), fields]
                 self._apply(node["comparison_type"].lower(), operands)
+                if _EQUATING.fullmatch(node["comparison_type"].lower()):
+                    self._note(Use.TOLD_APART, _NONE.union(*operands))
                 return fields if node["subquery_type"] == "SCALAR" else _NONE
         return self._call(node, scope)
 
@@ -237,6 +256,7 @@ class FieldUsage:
         operation = _operation(node)
         orders = [node.get(key) for key in _SORT_KEYS]
         self._note(Use.ORDERED, _NONE.union(*self._evaluate_all(orders, scope)))
+        self._note(Use.TOLD_APART, _NONE.union(*self._evaluate_all(node.get("partitions"), scope)))
         operands: list[_Fields] = []
         for argument in node.get("children", ()):
             if argument["class"] == "LAMBDA" and operands:  # the variable has the items of the first operand
@@ -252,6 +272,8 @@ class FieldUsage:
             return self._note(Use.READ, _within(operands[0], names))
         if _EQUATING.fullmatch(operation) and any(map(_is_number, _arguments(node))):
             self._note(Use.ORDERED, _NONE.union(*operands))  # DuckDB would round '10.4' to equal 10
+        elif _EQUATING.fullmatch(operation) or node.get("distinct"):
+            self._note(Use.TOLD_APART, _NONE.union(*operands))
         return self._apply(operation, operands)
 
     def _apply(self, operation: str, operands: list[_Fields]) -> _Fields:

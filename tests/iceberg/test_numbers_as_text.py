@@ -6,7 +6,7 @@ import duckdb
 import pytest
 
 from kraft.iceberg.field_usage import FieldUsage, Use
-from kraft.iceberg.statements import syntax_tree
+from kraft.iceberg.statements import QueryError, syntax_tree
 from tests.iceberg.test_whole_fields import committed
 
 ORDERING = """
@@ -98,6 +98,8 @@ def test_only_an_order_of_the_fields_own_values_counts() -> None:
         (["01067", "10115", ""], "10115"),
         (["1941", "Alien", "Brazil"], "Brazil"),
         (["nan", "Infinity"], "nan"),
+        (["10.0.0.1", "192.168.100.200"], "192.168.100.200"),
+        (["May Street 5", "Jan 2"], "May Street 5"),
     ],
 )
 async def test_the_values_decide_whether_texts_are_read_as_numbers(values, highest):
@@ -119,6 +121,45 @@ async def test_numbers_that_no_type_holds_need_a_cast(values, reason):
     assert reason in topic.refusal("max(v)")
     assert topic.answer("max(try_cast(v as double))")[0] > 95
     assert topic.answer("max(v::varchar)") == (max(map(str, values)), [])
+
+
+@pytest.mark.parametrize(
+    "cells", ["999.00|12|1,200.00", "$9.50|$100.00", "9,50|100,00", "9%|100%", "9,50 €|1.200,00 €|NA"]
+)
+async def test_formatted_numbers_are_not_ordered_as_text(cells):
+    topic = await committed(*({"v": cell} for cell in cells.split("|")))
+    assert "holds formatted numbers" in topic.refusal("max(v)")
+    assert topic.answer("max(v::varchar)") == (max(cells.split("|")), [])
+
+
+@pytest.mark.parametrize(
+    "cells", ["Jan 5, 2025|December 9, 2025", "Wed, 01 Jan 2025 10:00:00 GMT", "5-JAN-25|9-DEC-25"]
+)
+async def test_dates_with_named_months_are_not_ordered_as_text(cells):
+    topic = await committed(*({"v": cell} for cell in cells.split("|")))
+    assert "strptime" in topic.refusal("max(v)")
+
+
+async def test_an_order_merges_no_texts_that_the_query_tells_apart():
+    topic = await committed({"v": "1.10"}, {"v": "1.9"}, {"v": "1.1"})
+    merging = """
+        select v from t where v = '1.10' order by v
+        select v, count(*) from t group by v order by v
+        select v, count(*) from t group by 1 order by 1
+        select v, count(*) from t group by all order by v
+        select distinct v from t order by 1
+        select distinct on (v) _offset from t order by v
+        select count(distinct v), max(v) from t
+        select count(*) over (partition by v) from t order by v
+        select v from t union select v from t order by v
+        select v from t join t as u using (v) order by v
+    """
+    for query in queries(merging):
+        with pytest.raises(QueryError, match=r"'1\.1' and '1\.10'"):
+            topic.arrow(query)
+    assert topic.arrow("select max(v) from t where v = 1.1 group by all").num_rows == 1
+    assert topic.arrow("select distinct v::double from t order by 1").num_rows == 2
+    assert topic.arrow("select v from t group by v order by v::varchar").num_rows == 3
 
 
 async def test_all_comparisons_with_a_number_have_one_reading():
