@@ -75,6 +75,14 @@ async def test_all_comparisons_with_a_time_have_one_reading(spelled, order):
     assert not await passes(RecordFilter(fields=('at="2025-02-01T01:30:00Z"',)), value)
 
 
+@pytest.mark.parametrize("spelled", ["1,200.00", "$900", "900,50 €", "900%"])
+async def test_a_formatted_number_is_not_passed_over(spelled):
+    value = json.dumps({"amount": spelled}).encode()
+    with pytest.raises(OperationError, match="formatted number"):
+        await passes(RecordFilter(fields=("amount>500",)), value)
+    assert not await passes(RecordFilter(fields=("amount=500",)), value)
+
+
 async def test_fields_are_found_in_decoded_values_and_never_in_broken_values():
     wanted = RecordFilter(fields=("id=42",))
     assert await passes(wanted, b'{"id":4.2e1}')

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.records.decoding.values import MALFORMED
 
 _PATH_ELEMENT: Final = r'\.?(?:"([^"]*)"|([^\s."\[\]=!<>~]++)|\[(-?[0-9]{1,9}|\*?)\])'
@@ -28,6 +28,7 @@ _PLAIN_NAME: Final = re.compile(r'[^\s."\[\]=!<>~]+')
 _DEEPEST_PATH: Final = 10
 _QUOTING: Final = "Join conditions with && or ||, and put a text in double quotes."
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_FORMATTED_NUMBER: Final = re.compile(r"(?=.*[,%$€£¥])[-+( $€£¥]{0,4}[0-9][0-9,.]{0,40}[)% $€£¥]{0,4}")
 _TIME: Final = re.compile(
     r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d(?P<fraction>\.\d+)?)?(Z|[-+]\d\d(:?\d\d)?)?)?", re.ASCII
 )
@@ -146,7 +147,7 @@ class FieldCondition:
         return any(isinstance(value, str) or not self._needs_text for value in self.values(document))
 
     def holds(self, document: object) -> bool:
-        """Whether a value at the path passes the comparison."""
+        """Whether a value at the path passes. Raises OperationError if a formatted number is ordered."""
         return any(map(self._passes, self.values(document)))
 
     def values(self, document: object) -> list[object]:
@@ -169,6 +170,9 @@ class FieldCondition:
                 return self._text in (value if isinstance(value, str) else _encode_exactly(value).decode())
         if _is_number(self._operand):
             number = _as_number(value)
+            if number is None and isinstance(value, str) and _FORMATTED_NUMBER.fullmatch(value):
+                reason = f"{self.name} has the formatted number {value!r}, which cannot be compared"
+                raise OperationError(FailureKind.REFUSED, reason, "Convert the field in `kraft sql`.")
             return number is not None and _ORDERS[self.sign](number, self._operand)
         if self._instant and (instant := _as_instant(value)):
             return _ORDERS[self.sign](instant, self._instant)
