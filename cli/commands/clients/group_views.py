@@ -112,8 +112,11 @@ def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
     )
     yield Table(("topic", "partition", "old", "new", "new lag", "effect"), rows)
     outcome = f"{counted(plan.replayed, 'offset')} to read again, {plan.skipped:,} to skip"
-    if unplaced := sum(change.lag for change in plan.changes if change.current is None):
-        outcome += f", {unplaced:,} to read in partitions without an offset"
+    unplaced = [change for change in plan.changes if change.current is None]
+    to_read = sum(change.lag for change in unplaced)
+    to_skip = sum(change.new - change.start for change in unplaced)
+    if to_read or to_skip:
+        outcome += f", {to_read:,} to read and {to_skip:,} to skip in partitions without an offset"
     goal = "" if plan.time_ms is None else f" to {format_time(plan.time_ms)}"
     yield f"{'reset' if executed else 'would reset'} group {plan.group_id}{goal}: {outcome}"
 

@@ -205,7 +205,7 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
         yield f"{make} topic {topic} keep its unfinished tasks"
     if plan.starts:
         tasks = counted(sum(start.lag for start in plan.starts), "task")
-        yield f"{create} queue {plan.name}, with {tasks} in {counted(len(plan.starts), 'partition')}"
+        yield f"{create} queue {plan.name}, with at most {tasks} in {counted(len(plan.starts), 'partition')}"
 
 
 def dead_letters_view(page: DeadLetterPage) -> Iterator[Block]:

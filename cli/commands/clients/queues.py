@@ -437,7 +437,8 @@ async def purge(session: Invocation, queue: _QueuePattern) -> None:
     returns to them. Scheduled tasks stay: `kraft queues cancel` cancels them.
     """
     plan = session.previewed(await changes.plan_purge(session.target, queue))
-    tasks = f"{'the tasks' if plan.tasks is None else counted(plan.tasks, 'task')} of queue {queue}"
+    amount = "the tasks" if plan.tasks is None else f"at most {counted(plan.tasks, 'task')}"
+    tasks = f"{amount} of queue {queue}"
     if session.proceeds(f"discard {tasks}", Impact.DESTROYS):
         await apply_reset(session.target, plan.reset)
         session.done(f"discarded {tasks}")

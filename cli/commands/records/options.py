@@ -35,7 +35,7 @@ UntilOption = Annotated[
 LastOption = Annotated[
     int | None,
     typer.Option(
-        "--last", metavar="N", help="Only the N newest matching records of each topic", rich_help_panel=_RANGE
+        "--last", metavar="N", help="Only the N last written matches of each topic", rich_help_panel=_RANGE
     ),
 ]
 LimitOption = Annotated[

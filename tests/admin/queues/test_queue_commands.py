@@ -97,7 +97,7 @@ async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, 
     creation = f"queues create {queue} --topic {queue} --from 1 --lock 20s"
     assert (await cli.run(creation, "--dry-run")).rows[-1].startswith("would create")
     await cli.run("queues describe", queue, status=1)
-    assert (await cli.run(creation)).rows[-1] == f"created queue {queue}, with 5 tasks in 1 partition"
+    assert (await cli.run(creation)).rows[-1] == f"created queue {queue}, with at most 5 tasks in 1 partition"
     assert "exists" in (await cli.run(creation, status=1)).stderr
     await figures(target, queue, lambda each: each.depth == 5)
     assert (await reported(cli, "queues describe", queue))["oldest_ms"] // HOUR_MS == 5
@@ -107,7 +107,7 @@ async def test_a_queue_is_created_altered_purged_reset_and_deleted(cli, target, 
     exported = yaml.safe_load((await cli.run("export --only configs", queue)).stdout)
     assert exported["configs"]["groups"][queue]["share.record.lock.duration.ms"] == "45s"
 
-    assert (await cli.run("queues purge", queue)).rows == [f"would discard 5 tasks of queue {queue}"]
+    assert (await cli.run("queues purge", queue)).rows == [f"would discard at most 5 tasks of queue {queue}"]
     await cli.run("queues purge --execute", queue)
     await figures(target, queue, lambda each: (each.depth, each.oldest_ms) == (0, 0))
     await cli.run("groups reset --to 4 --execute", queue)

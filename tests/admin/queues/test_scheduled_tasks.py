@@ -161,7 +161,7 @@ async def test_a_topics_depth_covers_its_priorities_and_scheduled_tasks(cli, tar
     nodes = [f"http://{HOST}:{node.node_port}/metrics?scope=groups" for node in kraft_plan.nodes]
     await until(depths, lambda rows: rows == [[busy, 8, 0, 6, 1, 9]])
     await until(findings, lambda rules: rules == {"queue-priority-unread"})
-    assert (await cli.run("queues purge", busy)).rows == [f"would discard 8 tasks of queue {busy}"]
+    assert (await cli.run("queues purge", busy)).rows == [f"would discard at most 8 tasks of queue {busy}"]
     async with worker(target, busy, busy) as working, console_of(target) as api:
         await working.take(1)
         await until(depths, lambda rows: rows == [[busy, 7, 1, 6, 1, 9]])

@@ -9,6 +9,7 @@ from kraft.client.transactions import TransactionalProducer, TransactionOptions
 from kraft.sdk.reading import open_transactions
 from tests.admin.console.calling import console_of, next_line
 from tests.admin.records.stored import EPOCH, fill, stored
+from tests.admin.support import only_kraft
 from tests.waiting import until
 
 
@@ -111,3 +112,14 @@ async def test_a_copy_keeps_the_start_time_of_its_first_run(cli, target, name):
     await produce_records(target, name, at(2, 4, 9))
     await cli.run(copy, time(8))
     assert await seconds_in(target, f"{name}-2") == [5, 4, 9]
+
+
+@only_kraft
+async def test_a_purge_counts_the_tasks_behind_an_open_transaction(cli, target, name):
+    await fill(target, name, at(1))
+    async with open_transaction(target, name):
+        await produce_records(target, name, at(2))
+        await cli.run(f"queues create {name} --topic {name} --no-dead-letters")
+        purge = await cli.run(f"queues purge {name} --execute")
+    assert purge.rows == [f"discarded at most 3 tasks of queue {name}"]
+    assert (await cli.run_json(f"groups describe {name}"))["offsets"][0]["committed"] == 3

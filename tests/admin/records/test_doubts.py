@@ -60,6 +60,14 @@ async def test_values_for_a_compacted_topic_are_checked_like_tombstones(cli, tar
     assert await has_records(target, name, len(KEYS))
 
 
+async def test_a_preview_refuses_a_record_without_a_key_for_a_compacted_topic(cli, target, name):
+    await fill(target, name, [RecordDraft(b"1", b"a"), RecordDraft(b"2")])
+    await fill(target, f"{name}-2", cleanup_policy="compact")
+    for command in (f"replay {name} --to {name}-2", f"copy {name} --as {name}-2"):
+        assert f"offset 1 of {name}-0 has no key" in (await cli.run(command, status=1)).stderr
+        await cli.run(command, "--key", "*")
+
+
 async def test_a_tombstone_that_removes_nothing_says_so(cli, target, name):
     await fill(target, name, [RecordDraft(b"v", b"\0\xff")])
     notes = (await cli.run_json(f"produce {name} --key 0x00ff --tombstone"))["notes"]

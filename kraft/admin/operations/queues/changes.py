@@ -35,7 +35,7 @@ from kraft.admin.operations.requests import api_version
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
 from kraft.admin.operations.topics.lookup import fetch_topics
-from kraft.admin.operations.topics.offsets import LATEST
+from kraft.admin.operations.topics.offsets import LATEST, list_offsets
 from kraft.client.admin import Admin
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.sdk.queues.group_settings import (
@@ -71,7 +71,7 @@ class QueuePlan(msgspec.Struct, frozen=True):
 
 
 class PurgePlan(msgspec.Struct, frozen=True):
-    """The reset that discards the unfinished `tasks` of a queue."""
+    """The reset that discards the unfinished tasks of a queue. `tasks` is their upper bound."""
 
     name: str
     tasks: int | None
@@ -151,7 +151,19 @@ async def plan_purge(target: Target, name: str) -> PurgePlan:
     unopened = [topic.name for topic in unopened_priorities(group.topics, await fetch_topics(target))]
     reset = await plan_reset(target, name, ToTime(LATEST), [*group.topics, *unopened] if unopened else ())
     unread = sum(change.end - change.start for change in reset.changes if change.topic in unopened)
-    return PurgePlan(name, None if group.lag is None else group.lag + unread, reset)
+    held_back = await _held_back(target, [change for change in reset.changes if change.topic not in unopened])
+    return PurgePlan(name, None if group.lag is None else group.lag + unread + held_back, reset)
+
+
+async def _held_back(target: Target, changes: Sequence[OffsetChange]) -> int:
+    """The skipped offsets from each partition's oldest open transaction on, which a queue's lag may omit."""
+    topics = await fetch_topics(target, {change.topic for change in changes})
+    stable = await list_offsets(target, topics, LATEST, committed_only=True)
+    stable.complete()
+    return sum(
+        max(0, change.end - max(stable.offsets[change.topic, change.partition], change.current or 0))
+        for change in changes
+    )
 
 
 def require_no_workers(group: GroupDetails) -> None:

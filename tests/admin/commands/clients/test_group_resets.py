@@ -69,7 +69,7 @@ def test_lag_and_reset_cover_the_partitions_without_an_offset(cli, topic):
     *_, summary = cli(f"groups reset {topic} --to @{FIRST_TIME // 1000 + 8} --execute").rows
     assert summary == (
         f"reset group {topic} to {format_time(FIRST_TIME + 8000)}: "
-        "0 offsets to read again, 7 to skip, 2 to read in partitions without an offset"
+        "0 offsets to read again, 7 to skip, 2 to read and 8 to skip in partitions without an offset"
     )
     assert committed(cli, topic) == [8, 8]
 

@@ -27,11 +27,13 @@ from kraft.admin.operations.records.copying.topic_configs import (
     INHERITED_KEYS,
     TIMESTAMP_TYPE,
     configs_of_copy,
+    is_compacted,
     notes_on_existing,
     retention_limit,
 )
 from kraft.admin.operations.records.copying.way_back import Promotions, WayBack, check_old_topic
 from kraft.admin.operations.records.query import BEGINNING, END, RecordFilter, RecordQuery
+from kraft.admin.operations.records.required_keys import require_keys
 from kraft.admin.operations.records.scanning.ranges import (
     TopicRanges,
     format_cursor,
@@ -291,6 +293,8 @@ class CopyPlanner(msgspec.Struct, frozen=True):
             notes.append(f"all records are copied: {way_back.doubt}")
         if any(left.values()):
             notes += await self._notes_on_tombstones(query, continuation.written_at_ms)
+            if existing is not None:
+                notes += await self._check_keys(replace(query, cursor=format_cursor(left)), name)
         ends = {index: max(end, resolved.ranges[index].stop) for index, end in resolved.ends.items()}
         return TopicCopy(
             query=replace(query, cursor=format_cursor(left)),
@@ -338,6 +342,14 @@ class CopyPlanner(msgspec.Struct, frozen=True):
         await self._require_untruncated(key, topic.name, existing.name)
         await self._require_unexpired(topic, existing.name, ranges_after(ranges, positions or {}))
         return _Continuation(ranges, notes, positions, written_at_ms)
+
+    async def _check_keys(self, query: RecordQuery, name: str) -> list[str]:
+        """Raise OperationError for a record that the source keeps without a key, and `name` would refuse."""
+        if not is_compacted(await Admin(self.receiver.cluster).effective_configs(name, INHERITED_KEYS)):
+            return []
+        if is_compacted(await Admin(self.source.cluster).effective_configs(query.topic, INHERITED_KEYS)):
+            return []
+        return await require_keys(self.source, query, name)
 
     async def _require_unexpired(self, topic: CachedTopic, name: str, left: Mapping[int, range]) -> None:
         """Raise OperationError if the destination would at once delete records that the source keeps."""

@@ -19,6 +19,7 @@ from kraft.admin.operations.records.replay.plans import (
     ReplayRoute,
     fits_header,
 )
+from kraft.admin.operations.records.required_keys import require_key
 from kraft.admin.operations.records.scanning.merge import Match
 from kraft.admin.operations.records.scanning.ranges import format_cursor, require_online
 from kraft.admin.operations.records.scanning.scan import TopicScan, payload_size
@@ -118,6 +119,8 @@ class _Destinations:
             raise invalid(reason, advice)
         topic, draft = route.draft(match)
         check = await self.check_for(topic)
+        if check.is_compacted:
+            require_key(route.topic, match, topic)
         self.counts[topic] += 1
         if not route.is_letter(match[1]):
             self._copied_to.add(topic)
