@@ -27,12 +27,12 @@ async def seconds_in(target, topic):
 
 
 @asynccontextmanager
-async def open_transaction(target, topic):
+async def open_transaction(target, topic, key=None):
     limits = TransactionOptions(timeout=600)
     async with TransactionalProducer(target.cluster, f"{topic}-id", transactions=limits) as producer:
         await producer.init()
         producer.begin()
-        await (await producer.send(topic, b"-1", partition=0))
+        await (await producer.send(topic, b"-1", key=key, partition=0))
         yield producer
 
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
 from kraft.sdk.flows.replay import failed_records, sending
 from tests.admin.records.stored import EPOCH, dead_letter, fill, stored
+from tests.admin.records.test_complete_reads import open_transaction
 
 each_way = pytest.mark.parametrize("way", ["command", "sdk"])
 
@@ -120,6 +121,16 @@ async def test_a_compacted_topic_gets_no_address_and_keeps_its_newer_values(cli,
     async with target.client.topic(name).read(group=f"{name}-other", until_end=True) as records:
         assert [record.raw_key async for record in records][5:] == [b"k1"]
     assert "3 dead letters replayed before" in (await cli.run(f"replay {name}.failed")).stderr
+
+
+async def test_a_gap_at_the_failed_record_shows_that_its_key_had_a_newer_record(cli, target, name):
+    await fill(target, name, [RecordDraft(b"0", b"k0")], cleanup_policy="compact")
+    async with open_transaction(target, name, key=b"k1") as producer:
+        await producer.abort()  # leaves a gap at once, for which the cleaner would need a while
+    await produce_records(target, name, [RecordDraft(b"3", b"k3")])
+    await fill(target, f"{name}.failed", [letter(name, number, "bill") for number in (0, 1)])
+    assert "Left out: 1 dead letter" in (await cli.run(f"replay {name}.failed --execute")).stderr
+    assert await target.client.topic(name).values() == [b"0", b"3", b"0"]
 
 
 async def test_in_another_compacted_topic_the_timestamps_decide(cli, target, name):
