@@ -54,7 +54,7 @@ def misread_user(name: str, for_several: str) -> Misreading | None:
         return Misreading(f"{name!r} begins or ends with a space", "Remove the space.")
     if name.startswith("User:"):
         return Misreading(f"the user's name {name!r} has a type", f"Write {name.removeprefix('User:')}.")
-    if "," in name and "=" not in name:  # the name in a certificate has both
+    if re.search("[,;]", name) and "=" not in name:  # the name in a certificate has both
         return Misreading(f"Kafka treats {name!r} as a single name", for_several)
     if _SPACE_IN_A_SUBJECT.search(name):
         return Misreading(f"{name!r} has a space after a comma", "Write the name like CN=ann,OU=shop.")
@@ -71,6 +71,6 @@ def misread_resource(kind: str, name: str, *, is_prefix: bool) -> Misreading | N
         return Misreading(f"'.*' matches only the {kind} names that begin with a dot", "Write '*' for all.")
     if kind == "topic" and not re.fullmatch(r"[A-Za-z0-9._-]*", name):
         return Misreading(f"no topic can match {written!r}", advice)
-    if re.search(r"[,*?|]|^[\s^]|\s$", name):
+    if re.search(r"[,;*?|]|^[\s^]|\s$", name):
         return Misreading(f"Kafka treats {written!r} as one literal {kind} name", f"{advice} {_VERBATIM}")
     return None
