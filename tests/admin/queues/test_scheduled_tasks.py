@@ -13,6 +13,7 @@ from kraft.admin.operations.queues.scheduled import (
     plan_cancellation,
 )
 from kraft.admin.operations.records.producing import RecordDraft, produce_records
+from kraft.admin.operations.topics.lookup import fetch_topics
 from kraft.celery.envelopes import Envelope
 from kraft.client.sharing.priorities import priority_topic
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
@@ -219,3 +220,19 @@ async def test_the_console_lists_and_cancels_scheduled_tasks(target, busy):
         await expect(dialog).to_contain_text("mail.send")
         await gestures.confirm(dialog, "Remove the task")
         await expect(gestures.rows(page, "Scheduled tasks")).to_have_count(2)
+
+
+async def test_a_deleted_topic_takes_its_urgent_and_scheduled_tasks_along(cli, target, busy):
+    urgent = priority_topic(busy, 3)
+    names = {busy, urgent, delay_topic(busy), delay_topic(urgent)}
+    assert set((await cli.run("topics delete --dry-run -o name", busy)).rows) == names
+    await cli.run("topics delete", busy)
+    assert not await fetch_topics(target, names)
+
+
+async def test_a_queue_skips_the_urgent_tasks_too(cli, busy):
+    await cli.run(f"groups reset {busy} --to end --execute")
+    await cli.run(f"queues create {busy}-2 --topic {busy} --from end")
+    for queue in (busy, f"{busy}-2"):
+        offsets = (await cli.run_json("groups describe", queue))["offsets"]
+        assert {row["topic"]: row["committed"] for row in offsets} == {busy: 6, priority_topic(busy, 3): 2}

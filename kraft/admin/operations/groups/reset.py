@@ -1,10 +1,11 @@
 """Resets the offsets of a group: previews a plan, then applies exactly that plan."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
+from kafkawire.priorities import priority_topics_of
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
 from kraft.admin.operations.groups.listing import GroupDetails, describe_group, find_group, require_inactive
 from kraft.admin.operations.groups.members import SHARE
@@ -59,7 +60,10 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
     elif isinstance(goal, ToSaved):
         described, partitions = await _saved_partitions(target, goal.offsets.keys() | unsaved)
     else:
-        described = await fetch_topics(target, (name for name, _ in current))
+        names = {name for name, _ in current}
+        if group is not None and group.type == SHARE:
+            names |= await skipped_priorities(target, goal, names)
+        described = await fetch_topics(target, sorted(names))
         partitions = [key for topic in described for key in select_partitions(topic)]
 
     async def offsets_at(timestamp: int) -> dict[PartitionKey, int]:
@@ -92,6 +96,17 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         topic_ids=_topic_ids(described),
         time_ms=goal.timestamp if isinstance(goal, ToTime) and goal.timestamp >= 0 else None,
     )
+
+
+async def skipped_priorities(target: Target, goal: ResetGoal, topics: Iterable[str]) -> set[str]:
+    """The priority topics of a queue's `topics` in which the goal may skip tasks.
+
+    A worker reads a priority topic from its beginning, unless the queue has an offset there.
+    """
+    if not isinstance(goal, ToTime) or goal.timestamp == EARLIEST:
+        return set()
+    possible = {side for topic in topics for side in priority_topics_of(topic)}
+    return {topic.name for topic in await fetch_topics(target) if topic.name in possible}
 
 
 def _unsaved_partitions(goal: ResetGoal, current: Mapping[PartitionKey, int | None]) -> set[PartitionKey]:

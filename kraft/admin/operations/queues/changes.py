@@ -21,7 +21,7 @@ from kraft.admin.operations.configs.reading import ConfigScope, describe_configs
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.admin.operations.groups.listing import GroupDetails, find_group
 from kraft.admin.operations.groups.offsets import alter_share_offsets
-from kraft.admin.operations.groups.reset import ResetPlan, plan_reset
+from kraft.admin.operations.groups.reset import ResetPlan, plan_reset, skipped_priorities
 from kraft.admin.operations.groups.reset_goals import OffsetChange, ResetGoal, ToTime
 from kraft.admin.operations.queues.depths import unopened_priorities
 from kraft.admin.operations.queues.listing import share_group
@@ -92,7 +92,8 @@ async def plan_queue(
         advice = "Use kraft-node 0.5.0 or Apache Kafka 4.2, and see `kraft features list`."
         raise OperationError(FailureKind.UNSUPPORTED, "the cluster has no share groups", advice)
     await _require_unused(target, name)
-    starts = (await plan_reset(target, name, start, topics)).changes
+    skipped = await skipped_priorities(target, start, topics)
+    starts = (await plan_reset(target, name, start, [*topics, *sorted(skipped)])).changes
     settings = {**await _missing_defaults(target, name), **settings}
     served = dict.fromkeys(change.topic for change in starts)
     priorities = await fetch_topics(target, (side for topic in served for side in priority_topics_of(topic)))
