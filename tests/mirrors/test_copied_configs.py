@@ -5,8 +5,8 @@ import pytest
 from kafkawire.errors import KafkaError
 from kraft.admin.operations.records.copying.topic_configs import configs_of_copy, refused_keys
 from kraft.admin.operations.topics.mirrored import is_copied_config
-from kraft.server.broker.mirrors.topic_configs import SourceConfig, plan_configs
-from metadata.configs.keys import ConfigLayers
+from kraft.server.broker.mirrors.topic_configs import _OF_THE_SOURCE, SourceConfig, plan_configs
+from metadata.configs.keys import TOPIC_KEYS, ConfigLayers
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
 
@@ -37,6 +37,12 @@ def test_only_a_tiered_copy_has_segments_of_its_own(name, is_own, is_tiered):
     changes = plan_configs([SourceConfig(name, "7200000", is_own)], layers).changes
     assert changes == ({} if is_tiered else {name: "7200000"})
     assert is_copied_config(name, is_tiered=is_tiered) == bool(changes)
+
+
+def test_the_commands_know_each_kind_of_key_that_a_mirror_leaves_alone():
+    of_this_cluster = [name for name in TOPIC_KEYS if name.startswith(_OF_THE_SOURCE)]
+    assert "iceberg.enable" in of_this_cluster
+    assert [name for name in of_this_cluster if is_copied_config(name)] == []
 
 
 def test_the_removal_of_a_key_follows_although_the_source_hides_its_default():

@@ -34,7 +34,7 @@ def turns_tiering_on(value: str | None) -> bool:
 
 def is_copied_config(key: str, *, is_tiered: bool = False) -> bool:
     """Whether a mirror gives its topics the source's value. The other keys depend on the copy's cluster."""
-    if key.startswith(("remote.", "local.retention.", "backup.")):
+    if key.startswith(("remote.", "local.retention.", "backup.", "iceberg.")):
         return False
     if key in ("segment.ms", "segment.bytes"):
         return not is_tiered

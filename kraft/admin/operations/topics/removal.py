@@ -144,7 +144,6 @@ async def plan_truncation(
     topic = await require_topic(target, name)
     refuse_internal(topic)
     keys = select_partitions(topic, partitions)
-    await _require_truncatable(target, name)
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
     wanted = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
     ends = wanted
@@ -159,6 +158,7 @@ async def plan_truncation(
     elif before_time_ms is not None:
         found = await checked_offsets(target, [topic], max(0, before_time_ms), keys)
         wanted = {key: ends[key] if offset < 0 else offset for key, offset in found.items()}
+    await _require_truncatable(target, name)
     truncations = tuple(
         PartitionTruncation(key[1], starts[key], max(starts[key], min(wanted[key], ends[key])), ends[key])
         for key in keys
