@@ -59,12 +59,11 @@ async def set_quotas(
     controller_mutation_rate. Addresses have connection_creation_rate.
     """
     wanted = quotas.parse_quotas(QuotaHolder(user, client_id, ip), assignments(limits, "a quota"))
+    await quotas.set_quotas(session.target, wanted, validate_only=True)
     previewed = session.previewed(await quotas.limits_of(session.target, wanted.entity))
     if session.proceeds(f"limit {wanted.entity}"):
         await quotas.replace_quotas(session.target, wanted, previewed)
         session.done(f"limited {wanted.entity}")
-    else:
-        await quotas.set_quotas(session.target, wanted, validate_only=True)
     verb = "would set" if session.is_preview else "set"
     lines = [
         f"{verb} {key} of {wanted.entity} to {_limit(key, value)}" for key, value in wanted.limits.items()
