@@ -33,6 +33,7 @@ _HARMLESS: Final = re.compile(
     r".*\.(protocols?|mechanism|username|location|hostname|verification|type|id|ms|scope|method|class|region)"
     r"|sasl\.kerberos\.(service\.name|domain\.name|keytab|principal)"
 )
+_SECTION: Final = re.compile(r"^[ \t]*\[[^]\n]+\][ \t]*$", re.MULTILINE)
 _HIDDEN: Final = "***"
 _HOSTS: Final = re.compile(r"""["'\[ ]*(\w+://)?[\w.-]*[A-Za-z.][\w.-]*:[0-9]{4,5}(["'\], ].*)?""")
 _PLAIN_KEY: Final = re.compile(r"[A-Za-z.-]{1,80}")
@@ -120,6 +121,11 @@ def read_client_file(path: Path) -> dict[str, str]:
     text = read_properties_text(path)
     settings = parse_client_file(text, path)
     kept = of_connections(settings)
+    for section in _SECTION.split(text)[:-1]:
+        for key, value in of_connections(parse_client_file(section, path)).items():
+            if settings.get(key, value) != value:
+                advice = "Give each cluster a file of its own."
+                raise _refusal(path, text, key, "has another value in a later section", advice)
     for key, value in settings.items():
         if key == TOKEN_COMMAND:
             raise _refusal(path, text, key, "is never run from a file", "Pass it with -X.")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from cli.contexts.client_settings import read_client_file
 from kraft.admin.operations.errors import FailureKind, OperationError
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.changes import create_topic
@@ -160,3 +161,12 @@ async def test_topics_are_managed_through_a_forwarded_port(
             f"{nowhere} does not respond" in (await offline_cli.run(f"{topics} describe t -o table")).stderr
         )
         await offline_cli.run(f"{topics} delete t")
+
+
+def test_a_client_file_with_a_section_for_each_cluster_is_refused(tmp_path):
+    file = tmp_path / "client.ini"
+    file.write_text("[default]\nbootstrap.servers=localhost:9099\n[consumer]\ngroup.id=billing\n")
+    assert read_client_file(file) == {"bootstrap.servers": "localhost:9099"}
+    file.write_text("[prod]\nbootstrap.servers=localhost:9099\n[dev]\nbootstrap.servers=localhost:9092\n")
+    with pytest.raises(OperationError, match="has another value in a later section"):
+        read_client_file(file)
