@@ -8,7 +8,7 @@ from kraft.admin.operations.records.producing import RecordDraft, produce_record
 from kraft.client.transactions import TransactionalProducer, TransactionOptions
 from kraft.sdk.reading import open_transactions
 from tests.admin.console.calling import console_of, next_line
-from tests.admin.records.stored import EPOCH, fill, stored
+from tests.admin.records.stored import EPOCH, dead_letter, fill, stored
 from tests.admin.support import only_kraft
 from tests.waiting import until
 
@@ -34,6 +34,16 @@ async def open_transaction(target, topic, key=None):
         producer.begin()
         await (await producer.send(topic, b"-1", key=key, partition=0))
         yield producer
+
+
+async def test_a_replay_that_must_see_the_newest_keys_offers_no_option(cli, target, name, monkeypatch):
+    monkeypatch.setattr(open_transactions, "TRANSACTION_WAIT", 0.05)
+    await fill(target, name, [RecordDraft(b"0", b"k0")], cleanup_policy="compact")
+    await fill(target, f"{name}.failed", [dead_letter(name, 0)])
+    async with open_transaction(target, name, key=b"k0"):
+        output = await cli.run(f"replay {name}.failed --stable-only --execute", status=1)
+    assert "End that transaction, because it may have newer records" in output.stderr
+    assert "stable" not in output.stderr
 
 
 @pytest.mark.parametrize("flags", ["", "--group {name}"])

@@ -9,7 +9,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import SecurityError
 from kraft.sdk.config_requests import TOPIC, describe_configs, lacks_permission
-from kraft.sdk.errors import DENIED
+from kraft.sdk.errors import DENIED, OpenTransactionError
 from kraft.sdk.flows.replay.newer_records import RecordPlace, superseded_letters
 from kraft.sdk.runtime import ClientRuntime
 
@@ -51,7 +51,13 @@ class ReplayDestinations:
         if not self._is_compacted[topic]:
             return False
         if topic not in self._superseded:
-            self._superseded[topic] = await superseded_letters(self._runtime, self._source, topic)
+            try:
+                self._superseded[topic] = await superseded_letters(self._runtime, self._source, topic)
+            except OpenTransactionError as error:
+                without_option = error.message.partition(", or pass stable_only")[0]
+                raise OpenTransactionError(
+                    f"{without_option}, because it may have newer records of the dead letters' keys."
+                ) from None
         return (partition, offset) in self._superseded[topic]
 
     def addressees(self, topic: str, groups: Collection[str | None]) -> set[str]:
