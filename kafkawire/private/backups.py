@@ -157,9 +157,11 @@ class RestoredTopic(msgspec.Struct, frozen=True):
     with_groups: bool = False
     """Whether each group and queue gets its position of the restore point."""
     side_topics: tuple[str, ...] = ()
-    """The priority and delay topics that return with the topic. Their bytes are a part of `size`."""
+    """The priority and delay topics that return with the topic. `size` and `records` include them."""
     left_out: tuple[str, ...] = ()
     """The priority and delay topics that neither return nor exist."""
+    left_as_they_are: tuple[str, ...] = ()
+    """The priority and delay topics that exist, and so do not go back to the restore point."""
 
 
 DESCRIBE_BACKUPS: Final = PrivateCall(

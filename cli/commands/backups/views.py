@@ -266,6 +266,11 @@ def omissions(topic: str, plan: RestoredTopic) -> Iterator[str]:
             f"the topic's urgent or scheduled tasks are left out: {', '.join(plan.left_out)}. They return "
             "only under the topic's own name, if they had a backup, and after `kraft features upgrade`."
         )
+    if plan.left_as_they_are:
+        yield (
+            f"these topics exist, and do not go back to the point: {', '.join(plan.left_as_they_are)}. "
+            "To get the point's urgent and scheduled tasks, delete them before the restore."
+        )
     if plan.table_warning:
         yield plan.table_warning
     if plan.may_split_transactions:

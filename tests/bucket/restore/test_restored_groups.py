@@ -231,3 +231,31 @@ def test_a_copy_gets_neither_and_a_new_side_topic_is_not_passed_over():
     create(cluster, "kraft-delayed.jobs")
     assert "created anew" in refusal(cluster, Side.call, RESTORE_TOPIC, UNDER_ITS_NAME).message
     assert "jobs" not in cluster.image.topics
+
+
+@forked
+def test_a_restore_counts_the_side_topics_that_return_and_names_those_that_stay():
+    async def send_more(client):
+        async with sdk(client) as k:
+            await k.topic("jobs", value=int).send(102, priority=1)
+            await k.topic("jobs", value=int).send(10)
+
+    async def delete_topic(client, name):
+        async with sdk(client) as k:
+            await k.runtime.admin.delete_topic(name)
+
+    cluster = scripted_cluster({"log.message.timestamp.after.max.ms": str(10**15)}, brokers=1)
+    cluster.do(fill)
+    back_up(cluster)
+    number = cluster.image.bucket.next_number - 1
+    cluster.do(send_more)
+    back_up(cluster)
+    preview = replace(UNDER_ITS_NAME, number=number, validate_only=True)
+
+    cluster.do(lambda client: delete_topic(client, "jobs"))
+    alone = ask(cluster, Side.call, RESTORE_TOPIC, preview)
+    assert (alone.records, alone.newer.records, alone.left_as_they_are) == (10, 1, SIDE_TOPICS)
+
+    cluster.do(lambda client: delete_topic(client, "jobs.priority-plus-1"))
+    both = ask(cluster, Side.call, RESTORE_TOPIC, preview)
+    assert (both.records, both.newer.records, both.left_as_they_are) == (12, 2, ("kraft-delayed.jobs",))

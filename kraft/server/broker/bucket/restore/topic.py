@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.priorities import side_topics_of
+from kafkawire.priorities import priority_topics_of, side_topics_of
 from kafkawire.private.backups import RestoredTopic, RestoreTopic
 from kraft.server.broker.bucket.access import BucketAccess
 from kraft.server.broker.bucket.restore.topic_choice import TopicChoice, TopicSearch
@@ -65,7 +65,8 @@ class TopicRestores:
         url = self._access.image.bucket.url
         if not url:
             raise BucketError(f"the cluster has no bucket. Set {STORE_URL}")
-        choice = await self._choose(url, asked)
+        is_whole = asked.name == asked.topic and allows(self._access.image, Level.SAFE_DEFAULTS)
+        choice = await self._choose(url, asked, is_whole=is_whole)
         chosen = choice.chosen
         if chosen.topic.left_out_ends is not None:
             raise BucketError(
@@ -78,7 +79,6 @@ class TopicRestores:
             raise BucketError(f"{chosen.catalog.name} is damaged: its metadata lack the topic {asked.topic}")
         topic = replace(_as_restored(saved_image, saved_topic, asked), name=asked.name)
         table, table_warning = await self._restored_table(url, saved_image, asked.topic)
-        is_whole = asked.name == asked.topic and allows(self._access.image, Level.SAFE_DEFAULTS)
         missing = self._missing_side_topics(saved_image, asked.topic)
         side_topics = []
         for side in missing if is_whole else ():
@@ -89,10 +89,12 @@ class TopicRestores:
                 table_warning = table_warning or side_warning
                 side_topics.append(SideTopic(_as_restored(saved_image, side, asked), side_table))
         returning = tuple(side.topic.name for side in side_topics)
+        possible = side_topics_of(asked.topic) if is_whole else []
+        existing = [name for name in possible if name in self._access.image.topics]
         family = (topic, *(side.topic for side in side_topics))
-        logs = (
+        logs = [
             log for member in family for log in chosen.catalog.topics[member.source_topic_id.bytes].partitions
-        )
+        ]
         command = RestoreOneTopic(
             source=source_of(url, chosen.catalog),
             topic=topic,
@@ -112,7 +114,7 @@ class TopicRestores:
             was_mirrored=saved_topic.is_read_only,
             has_tasks=config.retention_keep_unfinished_tasks,
             topic_id=id_text(chosen.topic_id),
-            records=chosen.records,
+            records=sum(log.end_offset - log.start_offset for log in logs),
             behind=len(chosen.topic.behind),
             may_split_transactions=chosen.may_split_transactions,
             newer=choice.newer,
@@ -123,6 +125,7 @@ class TopicRestores:
             with_groups=is_whole,
             side_topics=returning,
             left_out=tuple(side.name for side in missing if side.name not in returning),
+            left_as_they_are=tuple(name for name in existing if name not in returning),
         )
 
     def _missing_side_topics(self, saved_image: MetadataImage, topic: str) -> list[TopicImage]:
@@ -173,7 +176,7 @@ class TopicRestores:
         if not await base.metadata.wait_until(lambda image: image.offset >= reply.offset, TIMEOUT):
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "the metadata did not arrive in time")
 
-    async def _choose(self, url: str, asked: RestoreTopic) -> TopicChoice:
+    async def _choose(self, url: str, asked: RestoreTopic, *, is_whole: bool) -> TopicChoice:
         await self._send(ConfirmMetadata())  # or a broker with late metadata would miss the newest catalog
         store = await self._access.open(url)
         newest = await self._access.current_catalog()
@@ -181,7 +184,9 @@ class TopicRestores:
         listing = await list_catalogs(store, with_kept=True)
         unexpired = [name for name in listing if not self._access.image.has_given_up(str(name), name.number)]
         committed = [name for name in unexpired if name.number < bucket.next_number]
-        return await TopicSearch(store, committed, newest, asked).choose()
+        priorities = priority_topics_of(asked.topic) if is_whole else []
+        deleted = {name for name in priorities if name not in self._access.image.topics}
+        return await TopicSearch(store, committed, newest, asked).choose(deleted)
 
 
 def _as_restored(saved_image: MetadataImage, saved: TopicImage, asked: RestoreTopic) -> BackedUpTopic:

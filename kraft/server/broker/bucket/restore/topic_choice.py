@@ -9,7 +9,7 @@
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from kafkawire.private.backups import NewerData, RestoreTopic, TopicInBackup
@@ -80,8 +80,8 @@ class TopicSearch:
         self._newest = newest
         self._asked = asked
 
-    async def choose(self) -> TopicChoice:
-        """Choose by the rules of this module."""
+    async def choose(self, priority_topics: Collection[str] = ()) -> TopicChoice:
+        """Choose by the rules of this module. The newer records include those of the `priority_topics`."""
         chosen = await self._find_asked()
         if self._asked.number is None and chosen.topic.behind:
             chosen = await self._prefer_whole(chosen)
@@ -91,7 +91,7 @@ class TopicSearch:
         # The topics of one name follow each other. So the first one to end from here on is the chosen topic.
         own_last = min((last for last in numbers if last >= chosen.catalog.name.number), default=None)
         other_lasts = [last for last in numbers if last != own_last]
-        newer = None if own_last is None else await self._newer_data(chosen, own_last)
+        newer = None if own_last is None else await self._newer_data(chosen, own_last, priority_topics)
         others = []
         for last in other_lasts[:MAX_OTHER_TOPICS]:
             with contextlib.suppress(BucketError):  # the count still tells of this topic
@@ -152,14 +152,22 @@ class TopicSearch:
                     return whole
         return chosen
 
-    async def _newer_data(self, chosen: TopicInCatalog, last_number: int) -> NewerData | None:
+    async def _newer_data(
+        self, chosen: TopicInCatalog, last_number: int, priority_topics: Collection[str]
+    ) -> NewerData | None:
         if last_number == chosen.catalog.name.number:
             return None
         try:
             last = await self._read_number(last_number)
         except BucketError:
             return NewerData(point_of(attempts_at(self._names, last_number)[0]), 0, is_lower_bound=True)
-        records = records_beyond(chosen.topic, last.topic) if last.topic_id == chosen.topic_id else 0
+        if last.topic_id != chosen.topic_id:
+            return None
+        records = records_beyond(chosen.topic, last.topic)
+        for topic_id, later in last.catalog.topics.items():
+            if later.name in priority_topics and not later.is_pending:
+                earlier = chosen.catalog.topics.get(topic_id)
+                records += records_beyond(None if earlier is None or earlier.is_pending else earlier, later)
         return NewerData(point_of(last.catalog.name), records) if records else None
 
     async def _read_number(self, number: int) -> TopicInCatalog:
