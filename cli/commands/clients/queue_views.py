@@ -204,7 +204,7 @@ def plan_view(plan: QueuePlan, *, executed: bool) -> Iterator[Block]:
     for topic in plan.keeping_topics:
         yield f"{make} topic {topic} keep its unfinished tasks"
     if plan.starts:
-        tasks = counted(sum(start.lag for start in plan.starts), "task")
+        tasks = counted(sum(start.lag for start in plan.starts) + plan.priority_tasks, "task")
         yield f"{create} queue {plan.name}, with at most {tasks} in {counted(len(plan.starts), 'partition')}"
 
 

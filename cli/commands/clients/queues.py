@@ -34,7 +34,7 @@ from kraft.admin.operations.groups.reset import apply_reset
 from kraft.admin.operations.groups.reset_goals import parse_goal
 from kraft.admin.operations.queues import changes, dead_letters, scheduled, settings
 from kraft.admin.operations.queues.delay_topics import DelayTopics
-from kraft.admin.operations.queues.depths import awaiting_workers, depth_list, read_depths
+from kraft.admin.operations.queues.depths import awaiting_workers, depth_list, read_depths, with_unopened
 from kraft.admin.operations.queues.figures import QueueList, queue_of
 from kraft.admin.operations.queues.listing import QueueReader, share_group, share_groups
 from kraft.admin.operations.safe_text import counted
@@ -144,8 +144,9 @@ async def list_queues(
     )
     neighbours = () if pattern == "*" else (await share_groups(target, lag=False)).groups
     listed = await QueueReader(target).listed(replace(found, groups=tuple(groups)), neighbours)
-    queues = list(listed.queues)
-    gaps = await hidden_groups(target) + listed.gaps
+    queues = await with_unopened(target, listed.queues)
+    of_queues = (gap for queue in queues for gap in queue.gaps)
+    gaps = tuple(dict.fromkeys((*await hidden_groups(target), *listed.gaps, *of_queues)))
     if sort is not _Order.NAME:
         queues.sort(key=lambda queue: -((queue.depth if sort is _Order.DEPTH else queue.oldest_ms) or 0))
     session.show(QueueList(tuple(queues), gaps), lambda: list_view(queues), (queue.name for queue in queues))
@@ -160,7 +161,8 @@ async def describe(session: Invocation, queue: _Queue, *, observe: _Observe = OB
     target = session.target
     observe_ms = parse_duration_ms(observe)
     groups = await observed(session, [await share_group(target, queue)], observe_ms, _PROGRESS)
-    (found,) = await QueueReader(target).read(groups, (await share_groups(target, lag=False)).groups)
+    opened = await QueueReader(target).read(groups, (await share_groups(target, lag=False)).groups)
+    (found,) = await with_unopened(target, opened)
     session.show(found, lambda: queue_view(found), [queue])
     session.warn(*found.gaps)
 

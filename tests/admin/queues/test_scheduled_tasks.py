@@ -176,6 +176,27 @@ async def test_a_topics_depth_covers_its_priorities_and_scheduled_tasks(cli, tar
 
 
 @only_kraft
+async def test_the_api_deletes_a_topic_with_its_tasks(target, busy):
+    urgent = priority_topic(busy, 3)
+    sides = {urgent, delay_topic(busy), delay_topic(urgent)}
+    security = Security()
+    async with console_of(target, writable=True, authenticator=security, authorizer=security) as api:
+        api.http.headers["Authorization"] = "alice"
+        security.denied = {f"DELETE on TOPIC {urgent}", "DELETE on CLUSTER kafka-cluster"}
+        await api.post(f"topics/{busy}/delete", 403)
+        security.denied = set()
+        preview = await api.post(f"topics/{busy}/delete")
+        assert {side["name"] for side in preview["plan"]["side_topics"]} == sides
+        await api.apply(preview)
+    assert not await fetch_topics(target, {busy, *sides})
+
+
+async def test_the_depth_has_the_priorities_that_no_worker_has_opened(cli, busy):
+    assert (await cli.run_json("queues list", busy))["queues"][0]["depth"] == 8
+    assert (await cli.run_json("queues describe", busy))["depth"] == 8
+    assert "at most 8 tasks" in (await cli.run(f"queues create {busy}-2 --topic {busy} --dry-run")).stdout
+
+
 async def test_the_api_shows_and_cancels_only_what_the_user_may(target, busy):
     security = Security()
     path = f"queues/{busy}"

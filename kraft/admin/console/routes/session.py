@@ -19,7 +19,7 @@ from kraft.admin.operations.reassignment.status import MoveList
 from kraft.admin.operations.records.producing import ProduceReport
 from kraft.admin.operations.schemas.changes import Registration
 from kraft.admin.operations.topics.changes import TopicChangePlan
-from kraft.admin.operations.topics.removal import TopicDeletionPlan, TruncationPlan
+from kraft.admin.operations.topics.removal import TruncationPlan, WholeDeletionPlan
 from kraft.admin.operations.transactions.listing import TransactionDetails
 from kraft.version import __version__
 
@@ -29,7 +29,7 @@ PlanOutcome = (
     | ProduceReport
     | ResetPlan
     | TopicChangePlan
-    | TopicDeletionPlan
+    | WholeDeletionPlan
     | TruncationPlan
     | GroupDeletionPlan
     | TransactionDetails

@@ -32,12 +32,12 @@ from kraft.admin.operations.topics.changes import (
 from kraft.admin.operations.topics.limits import MAX_PARTITIONS, MAX_REPLICATION_FACTOR
 from kraft.admin.operations.topics.listing import TopicDetail, TopicSummary, describe_topic
 from kraft.admin.operations.topics.removal import (
-    TopicDeletionPlan,
     TruncationPlan,
-    apply_topic_deletion,
+    WholeDeletionPlan,
     apply_truncation,
-    plan_topic_deletion,
+    apply_whole_deletion,
     plan_truncation,
+    plan_whole_deletion,
 )
 from kraft.admin.operations.visibility import HIDDEN_GROUPS
 from kraft.admin.operations.watching.traffic import RatePoint
@@ -173,9 +173,11 @@ async def preview_topic_change(call: ApiCall, given: _TopicChange) -> PlanPrevie
     return call.preview(plan, apply_topic_change)
 
 
-async def preview_topic_deletion(call: ApiCall, given: _OneTopic) -> PlanPreview[TopicDeletionPlan]:
-    """Preview the deletion of a topic."""
-    return call.preview(await plan_topic_deletion(call.target, given.topic), apply_topic_deletion)
+async def preview_topic_deletion(call: ApiCall, given: _OneTopic) -> PlanPreview[WholeDeletionPlan]:
+    """Preview the deletion of a topic with its priority and delay topics."""
+    plan = await plan_whole_deletion(call.target, given.topic)
+    call.require_on_topics(AclOperation.DELETE, (side.name for side in plan.side_topics), "topic's tasks")
+    return call.preview(plan, apply_whole_deletion)
 
 
 async def preview_truncation(call: ApiCall, given: _Truncation) -> PlanPreview[TruncationPlan]:

@@ -23,7 +23,7 @@ from kraft.admin.operations.groups.listing import GroupDetails, find_group
 from kraft.admin.operations.groups.offsets import alter_share_offsets
 from kraft.admin.operations.groups.reset import ResetPlan, plan_reset, skipped_priorities
 from kraft.admin.operations.groups.reset_goals import OffsetChange, ResetGoal, ToTime
-from kraft.admin.operations.queues.depths import unopened_priorities
+from kraft.admin.operations.queues.depths import count_records, unopened_priorities
 from kraft.admin.operations.queues.listing import share_group
 from kraft.admin.operations.queues.settings import (
     COPIES_RECORDS,
@@ -57,7 +57,8 @@ class QueuePlan(msgspec.Struct, frozen=True):
 
     The dead letter topic `new_topic` is created. `opened_topic` exists, and begins to take dead letters.
     `new_topic_replicas` is set if a topic of the queue has more replicas than the cluster's default. The
-    `keeping_topics` begin to keep their unfinished tasks.
+    `keeping_topics` begin to keep their unfinished tasks. `priority_tasks` are the offsets of the priority
+    topics without `starts`, which workers read from their beginning.
     """
 
     name: str
@@ -68,6 +69,7 @@ class QueuePlan(msgspec.Struct, frozen=True):
     starts: tuple[OffsetChange, ...] = ()
     new_topic_replicas: int | None = None
     keeping_topics: tuple[str, ...] = ()
+    priority_tasks: int = 0
 
 
 class PurgePlan(msgspec.Struct, frozen=True):
@@ -104,7 +106,9 @@ async def plan_queue(
             if await may_start_keeping_tasks(target.cluster, topic)
         ]
     plan = await _plan_settings(target, name, topics, settings)
-    return replace(plan, starts=starts, keeping_topics=tuple(keeping))
+    unread, _ = await count_records(target, [topic for topic in priorities if topic.name not in served])
+    priority_tasks = sum(filter(None, unread.values()))
+    return replace(plan, starts=starts, keeping_topics=tuple(keeping), priority_tasks=priority_tasks)
 
 
 async def _missing_defaults(target: Target, name: str) -> dict[str, str]:

@@ -8,13 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 
 import msgspec
+from msgspec.structs import replace
 
 from kraft.admin.operations.groups.progress import largest_age
 from kraft.admin.operations.queues.delay_topics import DelayTopics, Waiting
 from kraft.admin.operations.queues.figures import QueueDetails
 from kraft.admin.operations.queues.scheduled import delay_topics_of, gaps_of, served_topic, without_priorities
 from kraft.admin.operations.target import Target
-from kraft.admin.operations.topics.lookup import select_partitions
+from kraft.admin.operations.topics.lookup import fetch_topics, select_partitions
 from kraft.admin.operations.topics.offsets import EARLIEST, LATEST, list_offsets
 from kraft.client.cluster import CachedTopic
 from kraft.client.sharing.priorities import split_priority
@@ -85,6 +86,21 @@ async def count_unopened(
         queue: {unopened_topic.name: counts[unopened_topic.name] for unopened_topic in unopened_topics}
         for queue, unopened_topics in unopened.items()
     }, gaps
+
+
+async def with_unopened(target: Target, queues: Sequence[QueueDetails]) -> list[QueueDetails]:
+    """The queues, with the tasks of their `unopened_priorities` in their depths."""
+    unopened, gaps = await count_unopened(target, queues, await fetch_topics(target) if queues else [])
+
+    def completed(queue: QueueDetails) -> QueueDetails:
+        unread = _sum(unopened[queue.name].values())
+        if unread is None:
+            return replace(queue, is_partial=True, gaps=(*queue.gaps, *gaps))
+        if not unread or queue.depth is None:
+            return queue
+        return replace(queue, depth=queue.depth + unread, oldest_is_partial=queue.oldest_ms is not None)
+
+    return list(map(completed, queues))
 
 
 async def count_records(

@@ -9,6 +9,7 @@ import msgspec
 from kafkawire.access.acls import AclOperation
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from kafkawire.priorities import side_topics_of
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kafkawire.shell_words import shell_safe
@@ -19,6 +20,7 @@ from kraft.admin.operations.requests import ask_brokers, ask_controller, retry_w
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.listing import is_upper_bound, summarize_topics
 from kraft.admin.operations.topics.lookup import (
+    fetch_topics,
     refuse_internal,
     require_planned_topic,
     require_topic,
@@ -50,6 +52,12 @@ class TopicDeletionPlan(msgspec.Struct, frozen=True):
     """After the deletion: the records that the broker could not upload first."""
     table_warning: str | None = None
     """The rows of the topic's Iceberg table, and whether a restore returns them."""
+
+
+class WholeDeletionPlan(TopicDeletionPlan, frozen=True):
+    """A topic to delete with its priority and delay topics, whose tasks a later topic would otherwise get."""
+
+    side_topics: tuple[TopicDeletionPlan, ...] = ()
 
 
 class PartitionTruncation(msgspec.Struct, frozen=True):
@@ -128,6 +136,29 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
     backup_warning = await retry_while_unavailable(target, attempt)
     await wait_for_topic(target, plan.name, lambda shown: shown is None or shown.topic_id != topic.topic_id)
     return msgspec.structs.replace(plan, backup_warning=backup_warning or None)
+
+
+async def find_side_topics(target: Target, names: Sequence[str]) -> list[CachedTopic]:
+    """The visible priority and delay topics of some topics, except those among the `names`."""
+    possible = {side for name in names for side in side_topics_of(name)}.difference(names)
+    return [topic for topic in await fetch_topics(target) if topic.name in possible]
+
+
+async def plan_whole_deletion(target: Target, name: str) -> WholeDeletionPlan:
+    """Preview the deletion of a topic with its priority and delay topics."""
+    topics = [await require_topic(target, name), *await find_side_topics(target, [name])]
+    plan, *side_plans = await plan_topic_deletions(target, topics)
+    return WholeDeletionPlan(**msgspec.structs.asdict(plan), side_topics=tuple(side_plans))
+
+
+async def apply_whole_deletion(target: Target, plan: WholeDeletionPlan) -> WholeDeletionPlan:
+    """Delete the previewed topic, and then its previewed side topics."""
+    warning = (await apply_topic_deletion(target, plan)).backup_warning
+    side_plans = [await apply_topic_deletion(target, side_plan) for side_plan in plan.side_topics]
+    for side_plan in side_plans:
+        if side_plan.backup_warning and not warning:
+            warning = f"in {side_plan.name}, {side_plan.backup_warning}"
+    return msgspec.structs.replace(plan, backup_warning=warning, side_topics=tuple(side_plans))
 
 
 async def plan_truncation(

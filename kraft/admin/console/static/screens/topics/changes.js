@@ -100,8 +100,9 @@ export function openDeletion({ name: topic, size_is_local }) {
     verb: "Delete topic",
     destructive: true,
     async preview() {
-      /** @type {{ id: string, plan: Api.TopicDeletionPlan }} */
+      /** @type {{ id: string, plan: Api.WholeDeletionPlan }} */
       const { id, plan } = await post(apiUrl("topics", topic, "delete"), {});
+      const sideTopics = plan.side_topics.map((side) => side.name).join(", ");
       const view = () => [
         figures(
           ["Partitions", count(plan.partitions)],
@@ -115,9 +116,10 @@ export function openDeletion({ name: topic, size_is_local }) {
             ? "The backup keeps the records until their restore points expire. The groups lose their offsets."
             : "The topic's records and the groups' offsets in the topic cannot be restored.",
         ),
+        sideTopics && notice("warn", `Its urgent and scheduled tasks are deleted too: ${sideTopics}.`),
         plan.table_warning && notice("warn", prose(sentence(plan.table_warning))),
       ];
-      /** @param {Api.TopicDeletionPlan} done */
+      /** @param {Api.WholeDeletionPlan} done */
       const outcome = ({ backup_warning }) => ({
         message: backup_warning ? `Deleted ${topic}, but ${backup_warning}.` : `Deleted ${topic}.`,
         href: link("topics"),
