@@ -17,7 +17,6 @@ from cli.frame.options import TopicPattern, assignments
 from cli.frame.patterns import TOPICS, for_each
 from cli.terminal.documents import OutputFormat
 from cli.terminal.tables import Block, Remark, Table
-from kafkawire.priorities import side_topics_of
 from kraft.admin.operations.errors import invalid
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.topics.limits import MAX_PARTITIONS, MAX_REPLICATION_FACTOR
@@ -308,8 +307,7 @@ async def delete(
     names = await TOPICS.expand(session, name, required=not if_exists)
     topics = await require_topics(session.target, names, missing_ok=if_exists)
     topics.sort(key=lambda topic: names.index(topic.name))
-    sides = {side for topic in topics for side in side_topics_of(topic.name)}.difference(names)
-    topics += [topic for topic in await fetch_topics(session.target) if topic.name in sides]
+    topics += await removal.find_side_topics(session.target, [topic.name for topic in topics])
     for topic in topics if session.is_preview or topics[1:] else ():
         await removal.require_deletion_right(session.target, topic.name)
     plans = session.previewed(await removal.plan_topic_deletions(session.target, topics, measured=measured))
