@@ -42,6 +42,7 @@ SINGLE_COPY_LOADS = (
     "commits of ten offsets",
     "small transactions",
 )
+LOADS_BESIDE_KAFKAS_DEFAULT = ("one waiting producer", "20 waiting producers, one partition", "bulk produce")
 
 TABLES = (
     Table(
@@ -63,7 +64,7 @@ TABLES = (
             **{f"slow sync, {load}: rate": f"a sync takes 2 ms: {load}" for load in SINGLE_COPY_LOADS},
             **{
                 f"default settings, {load}: rate": f"Kafka's default, without syncs: {load}"
-                for load in SINGLE_COPY_LOADS
+                for load in LOADS_BESIDE_KAFKAS_DEFAULT
             },
         },
     ),
