@@ -264,14 +264,14 @@ def test_a_worker_takes_the_priorities_that_it_may_read(node: GuardedNode, caplo
     with operator(node) as sender, operator(node, user) as k:
         sender.topic(queue.topic).send(b"urgent", priority=1)
         jobs = k.topic(queue.topic)
-        jobs.queue(queue.group).open().close()
+        jobs.queue(queue.group, dead_letter=None).open().close()
         assert f"READ on the prefix '{queue.topic}.priority-'" in caplog.text
         eventually(lambda: f"{queue.topic}.priority-plus-1" in str(node.events("audit.denied")))
         assert f"{queue.topic}.priority-plus-9" not in str(node.events("audit.denied")), "no such topic"
         with pytest.raises(kraft.SecurityError, match=f"{queue.topic}.priority-plus-1"):
-            jobs.queue(queue.group, priorities=[1]).open()
+            jobs.queue(queue.group, dead_letter=None, priorities=[1]).open()
         create_acls(node.admin, rule(user, "READ", "TOPIC", f"{queue.topic}.priority-plus-1"))
-        with jobs.queue(queue.group) as worker:
+        with jobs.queue(queue.group, dead_letter=None) as worker:
             assert next(task for task in worker if task.priority or task.accept()).value == b"urgent"
 
 
