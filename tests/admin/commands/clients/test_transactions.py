@@ -94,6 +94,10 @@ async def find_and_abort(cli, target: Target, topic: str) -> None:
     assert "undecided" not in (await cli.run("consume --partition 0 --from 9 --exit", topic)).stdout
 
 
+ACCEPTS_LOST_LOGS = {"unclean.leader.election.enable": "true"}
+"""Otherwise a partition whose only log is erased stays offline."""
+
+
 def erase_transaction_log(directory: Path) -> None:
     for folder in list(directory.glob("*/__transaction_state-*")):
         shutil.rmtree(folder)
@@ -102,7 +106,7 @@ def erase_transaction_log(directory: Path) -> None:
 async def test_a_transaction_hangs_after_its_coordinator_has_lost_its_log(offline_cli, tmp_path, monkeypatch):
     plan = plan_cluster(1, 1, tmp_path)
     async with AsyncExitStack() as stack:
-        nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS)
+        nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | ACCEPTS_LOST_LOGS)
         await nodes.start(plan.nodes)
         async with Target(plan.bootstrap, timeout=PATIENCE) as target:
             await fill_topic(target, "orders")

@@ -17,7 +17,11 @@ from kraft.admin.operations.topics.lookup import require_topic
 from kraft.admin.operations.topics.removal import apply_topic_deletion, plan_topic_deletion
 from kraft.launch.local_cluster import plan_cluster
 from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
-from tests.admin.commands.clients.test_transactions import erase_transaction_log, wait_for_stable_offset
+from tests.admin.commands.clients.test_transactions import (
+    ACCEPTS_LOST_LOGS,
+    erase_transaction_log,
+    wait_for_stable_offset,
+)
 from tests.admin.console.browser.chromium import console_page, visit
 from tests.admin.console.browser.gestures import (
     confirm,
@@ -70,7 +74,7 @@ async def test_transactions_a_broker_moves_and_a_stuck_group(tmp_path: Path) -> 
     plan = plan_cluster(1, 2, tmp_path)
     _, *brokers = plan.nodes
     async with AsyncExitStack() as stack:
-        nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | STEADY_SETTINGS)
+        nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | STEADY_SETTINGS | ACCEPTS_LOST_LOGS)
         await nodes.start(plan.nodes)
         async with Target(plan.bootstrap, timeout=PATIENCE) as target:
             await fill_topic(target, "orders")
