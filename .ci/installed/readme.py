@@ -21,9 +21,13 @@ COMMAND_TIMEOUT = 120
 
 
 def first_example() -> list[list[str]]:
-    """The README's commands before its first heading. The first of them starts the cluster."""
+    """The README's commands before its first heading. The first of them starts the cluster.
+
+    `kraft chaos app` is an example of its own, with the program and the cluster of its guide.
+    """
     lines = (line for line in FIRST_SCREEN.splitlines() if line.startswith("kraft"))
-    return [shlex.split(line, comments=True) for line in lines]
+    commands = (shlex.split(line, comments=True) for line in lines)
+    return [words for words in commands if words[1] != "chaos"]
 
 
 def installed(program: str) -> str:
