@@ -2,7 +2,7 @@
 
 import cbor2
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from kraft.server.quorum.config import MAX_CARRIED_BYTES
@@ -173,6 +173,7 @@ def test_a_leader_that_contradicts_what_is_committed_is_refused(make_cluster):
 
 @settings(max_examples=scaled(30))
 @given(st.lists(mutated_messages(), min_size=1, max_size=20), st.integers(0, 2**20))
+@example(messages=[{"type": "timeout_now", "term": 5}], seed=1)
 def test_no_sequence_of_messages_raises_out_of_a_driver(make_cluster, messages, seed):
     cluster = make_cluster(3, seed)
     cluster.run(0.5)

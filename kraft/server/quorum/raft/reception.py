@@ -60,7 +60,7 @@ class Reception:
             "next_node_idx": self._reply,
             "request_vote": self._vote_request,
             "response_vote": self._vote,
-            "timeout_now": self._pass_on,
+            "timeout_now": self._hand_over,
             "pre_vote": self._pre_vote,
             "pre_vote_reply": self._pre_vote_reply,
             "stale_term": self._stale_term,
@@ -203,6 +203,12 @@ class Reception:
         if is_awaited and guard.counts_vote(peer, self._votes[1]):
             self._votes[1].add(peer)
             raft.receive(self._transport, peer, message)
+        return True
+
+    def _hand_over(self, incoming: Incoming) -> bool:
+        """Only the leader of the current term hands over. pysyncobj would also obey a later term."""
+        if incoming.message["term"] == self._raft.term:
+            self._pass_on(incoming)
         return True
 
     def _pass_on(self, incoming: Incoming) -> bool:
