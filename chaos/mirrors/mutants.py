@@ -149,7 +149,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "throttled-replicas-copied": Mutant(
         "configs that name the source's brokers follow (KAFKA-20163)",
-        ((topic_configs, "_OF_THE_SOURCE", ()),),
+        ((topic_configs, "PREFIXES_OF_ONE_CLUSTER", ()),),
         _story(STANDBY),
     ),
     "open-transaction-inherited": Mutant(

@@ -3,9 +3,10 @@
 import pytest
 
 from kafkawire.errors import KafkaError
+from kafkawire.private.mirrored_configs import PREFIXES_OF_ONE_CLUSTER
 from kraft.admin.operations.records.copying.topic_configs import configs_of_copy, refused_keys
 from kraft.admin.operations.topics.mirrored import is_copied_config
-from kraft.server.broker.mirrors.topic_configs import _OF_THE_SOURCE, SourceConfig, plan_configs
+from kraft.server.broker.mirrors.topic_configs import SourceConfig, plan_configs
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers
 from metadata.image import MetadataImage
 from metadata.levels import Level, require
@@ -40,7 +41,7 @@ def test_only_a_tiered_copy_has_segments_of_its_own(name, is_own, is_tiered):
 
 
 def test_the_commands_know_each_kind_of_key_that_a_mirror_leaves_alone():
-    of_this_cluster = [name for name in TOPIC_KEYS if name.startswith(_OF_THE_SOURCE)]
+    of_this_cluster = [name for name in TOPIC_KEYS if name.startswith(PREFIXES_OF_ONE_CLUSTER)]
     assert "iceberg.enable" in of_this_cluster
     assert [name for name in of_this_cluster if is_copied_config(name)] == []
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from kafkawire.private.call import Nothing
+from kafkawire.private.mirrored_configs import KEYS_OF_A_TIERED_COPY, PREFIXES_OF_ONE_CLUSTER
 from kafkawire.private.mirrors import LIST_MIRRORS, ListedTopic, MirrorListing, MirrorState
 from kraft.admin.operations.configs.reading import NewValues, topic_values
 from kraft.admin.operations.errors import FailureKind, OperationError
@@ -34,11 +35,11 @@ def turns_tiering_on(value: str | None) -> bool:
 
 def is_copied_config(key: str, *, is_tiered: bool = False) -> bool:
     """Whether a mirror gives its topics the source's value. The other keys depend on the copy's cluster."""
-    if key.startswith(("remote.", "local.retention.", "backup.", "iceberg.")):
+    if key.startswith(PREFIXES_OF_ONE_CLUSTER):
         return False
-    if key in ("segment.ms", "segment.bytes"):
+    if key in KEYS_OF_A_TIERED_COPY:
         return not is_tiered
-    return key != "min.insync.replicas" and not key.endswith(".throttled.replicas")
+    return key != "min.insync.replicas"
 
 
 async def undone_configs(target: Target, values: NewValues) -> list[str]:

@@ -4,21 +4,11 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from kafkawire.errors import KafkaError
+from kafkawire.private.mirrored_configs import KEYS_OF_A_TIERED_COPY, PREFIXES_OF_ONE_CLUSTER
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, validate_topic_config, value_of
 from metadata.configs.validation_keys import VALIDATION
 from metadata.durability import MIN_ISR
 
-_OF_THE_SOURCE: Final = (
-    "leader.replication.",
-    "follower.replication.",
-    "remote.",
-    "local.retention.",
-    "backup.",
-    "iceberg.",
-)
-"""Keys that refer to the source's brokers and its bucket."""
-_OF_A_TIERED_COPY: Final = ("segment.ms", "segment.bytes")
-"""Keys that a tiered copy sets itself, since only whole segments leave its disks."""
 _OF_DURABILITY: Final = ("flush.messages", "flush.ms", "unclean.leader.election.enable")
 """Keys whose lower value is safer."""
 _OF_THE_REGISTRY: Final = frozenset(key.name for key in VALIDATION)
@@ -61,7 +51,7 @@ def plan_configs(
         if name in TOPIC_KEYS and TOPIC_KEYS[name].hides_default:  # the source lists it only while it is set
             changes[name] = None
     if value_of(TOPIC_KEYS["remote.storage.enable"], layers):
-        configs = {name: config for name, config in configs.items() if name not in _OF_A_TIERED_COPY}
+        configs = {name: config for name, config in configs.items() if name not in KEYS_OF_A_TIERED_COPY}
     for name, text, is_own in configs.values():
         value = _accepted(name, text)
         lacks_schemas = name in _OF_THE_REGISTRY and not has_schemas
@@ -87,7 +77,7 @@ def _replaces_default(name: str, inherited: object, defaults: ConfigLayers) -> b
 
 def _accepted(name: str, text: str) -> object:
     """The parsed value, or None if a copy cannot have it."""
-    if name not in TOPIC_KEYS or name.startswith(_OF_THE_SOURCE):
+    if name not in TOPIC_KEYS or name.startswith(PREFIXES_OF_ONE_CLUSTER):
         return None
     try:
         return validate_topic_config(name, text)
