@@ -202,6 +202,21 @@ def test_a_sound_cluster_has_no_finding(given):
     assert apply_rules(given) == ()
 
 
+@pytest.mark.parametrize(
+    ("acl", "in_use"),
+    [
+        (Acl("User:a,b", "topic", "t", "literal", "deny", "read", "*"), {"users": ["a,b"]}),
+        (
+            Acl("User:a", "transactional-id", "x|y", "literal", "deny", "write", "*"),
+            {"transactional_ids": ["x|y"]},
+        ),
+    ],
+)
+def test_an_odd_name_that_is_in_use_is_no_finding(acl, in_use):
+    assert [finding.rule for finding in apply_rules(evidence(acls=[acl]))] == ["acl-never-matches"]
+    assert apply_rules(evidence(acls=[acl], **in_use)) == ()
+
+
 def test_the_autopilot_is_left_to_spread_the_replicas():
     given = evidence(survey(brokers=RACKS, topics=orders((1, 2), 50)), has_autopilot=True)
     found = {each.rule: each.command for each in apply_rules(given)}

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from kraft.admin.operations.access.acl_selection import Acl
+from kraft.admin.operations.access.misread_names import misread_principal, misread_resource
 from kraft.admin.operations.doctor.findings import Evidence, Finding, Severity
 from kraft.admin.operations.safe_text import counted
 
@@ -23,9 +24,12 @@ def misread_acls(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _may_be_meant(acl: Acl, evidence: Evidence) -> bool:
-    """Whether the odd name is that of a group, or may be that of a certificate, as `CN=*.example.org`."""
-    has_odd_group = acl.resource_name != "*" and any(
-        acl.covers("group", group.group_id) and set(group.group_id) & set(",*?|^ ")
-        for group in evidence.groups
+    """Whether the odd name is in use, or may be that of a certificate, such as `CN=*.example.org`."""
+    in_use = [("group", group.group_id) for group in evidence.groups]
+    in_use += [("transactional-id", name) for name in evidence.transactional_ids]
+    has_odd_resource = acl.resource_name != "*" and any(
+        acl.covers(kind, name) and misread_resource(kind, name, is_prefix=False) for kind, name in in_use
     )
-    return has_odd_group or "=" in acl.principal
+    user = acl.principal.removeprefix("User:")
+    has_odd_user = user in evidence.users and misread_principal(acl.principal) is not None
+    return has_odd_resource or has_odd_user or "=" in acl.principal

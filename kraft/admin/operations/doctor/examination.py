@@ -15,6 +15,7 @@ from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.load import BrokerLoad
 from kraft.admin.operations.access.acl_selection import Acl
 from kraft.admin.operations.access.acls import has_authorizer, list_acls
+from kraft.admin.operations.access.users import list_credentials
 from kraft.admin.operations.backups.status import visible_status
 from kraft.admin.operations.cluster.autopilot import is_autopilot_on
 from kraft.admin.operations.cluster.certificates import read_certificate
@@ -57,6 +58,7 @@ from kraft.admin.operations.topics.damage import survey_damage
 from kraft.admin.operations.topics.mirrored import visible_mirrors
 from kraft.admin.operations.topics.offsets import list_offsets
 from kraft.admin.operations.transactions.hanging import hanging_in
+from kraft.admin.operations.transactions.listing import list_transactions
 from kraft.admin.operations.visibility import HIDDEN_QUORUM, HIDDEN_TOPICS, hidden_groups
 from kraft.client.coordinators import CoordinatorType
 from kraft.client.sharing.priorities import split_priority
@@ -183,6 +185,7 @@ async def examine_cluster(
     evidence = await _with_details(target, evidence, history, coverage)
     evidence = await _with_damage(target, evidence, coverage)
     evidence = await _with_brokers_own(target, evidence, coverage)
+    evidence = await _with_names_in_use(target, evidence, coverage)
     checked = tuple(name for name, check in RULES.items() if coverage.has_all(check.needs))
     incomplete = tuple(name for name in RULES if name not in checked)
     return DoctorReport(apply_rules(evidence), checked, tuple(sorted(coverage.gaps)), incomplete)
@@ -314,6 +317,20 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
             evidence.topics,
             [table.topic for table in (iceberg.tables if iceberg else ()) if table.is_captured],
         ),
+    )
+
+
+async def _with_names_in_use(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
+    """Add the names that an ACL with an odd name may really mean."""
+    if not any(acl.misreading() for acl in evidence.acls):
+        return evidence
+    credentials = await coverage.attempt(Source.ACLS, lambda: list_credentials(target))
+    listed = await coverage.attempt(Source.ACLS, lambda: list_transactions(target))
+    transactions = listed.transactions if listed else ()
+    return replace(
+        evidence,
+        users=[credential.user for credential in credentials or ()],
+        transactional_ids=[transaction.transactional_id for transaction in transactions],
     )
 
 

@@ -104,6 +104,9 @@ class Evidence(msgspec.Struct, frozen=True):
     """The comparison of the replicas, for the partitions with damage in `directories`."""
     waiting_for_disks: Sequence[WaitingPartition] = ()
     acls: Sequence[Acl] = ()
+    users: Sequence[str] = ()
+    transactional_ids: Sequence[str] = ()
+    """These and the `users` are read only if an ACL has an odd name."""
 
     @property
     def mirrored_topics(self) -> set[str]:
