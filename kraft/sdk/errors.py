@@ -118,6 +118,10 @@ class OpenTransactionError(ClientError):
 
     CODE = ErrorCode.REQUEST_TIMED_OUT
 
+    def __init__(self, message: str, reason: str | None = None) -> None:
+        super().__init__(message)
+        self.reason = reason or message  # the message without its advice
+
 
 class ProducerFencedError(ClientError):
     """Another client has taken over the `transactional_id`, or a transaction with that id has timed out."""

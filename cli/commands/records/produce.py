@@ -387,9 +387,9 @@ def _note_text_columns(session: Invocation, csv: CsvOptions) -> None:
         note("Formatted numbers", survey.formatted_columns, "To store numbers, save them like 1234.5.")
         note("Ambiguous dates", survey.ambiguous_date_columns, "To store dates, save them like 2025-01-31.")
         for column, cell in islice(survey.exceptions.items(), _NAMED_EXCEPTIONS):
-            session.warn(
-                f"column {column!r} is stored as text because of {shortened(cell, 60)!r}. "
-                "If that cell stands for no value, leave it empty."
+            session.note(
+                f"Column {column!r} is stored as text, since it has {shortened(cell, 60)!r}. "
+                "An empty cell would be null."
             )
     else:
         note("Numbers", survey.numeric_columns, "--infer-types stores them as numbers.")

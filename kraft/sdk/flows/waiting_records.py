@@ -1,7 +1,6 @@
 """Looks into a delay topic from outside its relay: cancels a waiting record, or awaits the due records."""
 
 import asyncio
-import logging
 import re
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
@@ -11,6 +10,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.priorities import DELAY_PREFIX
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
+from kraft.client.errors import SecurityError
 from kraft.client.sharing.priorities import split_priority
 from kraft.sdk.errors import (
     DENIED,
@@ -25,8 +25,6 @@ from kraft.sdk.flows.side_feeds import next_records, side_feed
 from kraft.sdk.outgoing import RecordMetadata
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
-
-_log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL = 0.02
 """Seconds between checks of an offset that moves without a record."""
@@ -122,7 +120,10 @@ async def _record_at(
 
 
 async def await_due(runtime: ClientRuntime, topics: Sequence[str]) -> None:
-    """Wait until the relays have delivered the records that are due now; raises UnreachableError."""
+    """Wait until the relays have delivered the records that are due now.
+
+    Raises UnreachableError, or SecurityError for a delay topic that this client sees and may not read.
+    """
     now_ms = runtime.clock_ms()
     delayed = []
     with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
@@ -136,8 +137,12 @@ async def await_due(runtime: ClientRuntime, topics: Sequence[str]) -> None:
             continue
         except (KafkaError, *CONNECTION_FAILURES) as error:
             if isinstance(error, KafkaError) and error.code in DENIED:
-                _log.warning("until_end cannot wait for the delayed records of %s: %s", topic, error)
-                continue
+                raise SecurityError(
+                    f"Cannot read to the end: delayed records of {topic} may be due, and this client may not "
+                    f"read {delay_topic(topic)}. Ask for READ on that topic, or pass deliver_delayed=False "
+                    "to leave these records out.",
+                    error.code,
+                ) from error
             reason = "no relay delivers them" if isinstance(error, TimeoutError) else str(error).rstrip(".")
             raise UnreachableError(
                 f"Cannot read to the end: delayed records of {topic} are due, but {reason}. See the log of "

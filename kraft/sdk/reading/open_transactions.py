@@ -15,12 +15,12 @@ from kafkawire.errors import KafkaError
 from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import LATEST, OffsetLookup, TopicPartition
+from kraft.client.retries import Backoff, RetryPolicy
 from kraft.sdk.errors import OpenTransactionError, UnreachableError, explained
 
 TRANSACTION_WAIT: Final = 70.0
 """Seconds. A dead producer's transaction times out after 60 s by default, and Kafka checks every 10 s."""
-_FIRST_PAUSE: Final = 0.005
-_LONGEST_PAUSE: Final = 0.25
+_LOOKS: Final = RetryPolicy(longest=0.25, share=1.0)
 _NAMING_SECONDS: Final = 5.0
 
 type PartitionOffsets = Mapping[TopicPartition, int]
@@ -61,14 +61,13 @@ async def held_back(
     """
     now = asyncio.get_running_loop().time
     held = dict(ends)
-    pause = _FIRST_PAUSE
+    backoff = Backoff(_LOOKS)
     while held:
         stable = await latest_offsets(cluster, held, stable=True)
         held = {partition: offset for partition, offset in stable.items() if offset < ends[partition]}
         if not held or now() >= deadline:
             break
-        await asyncio.sleep(pause)
-        pause = min(2 * pause, _LONGEST_PAUSE)
+        await backoff.pause(until=deadline)
     return held
 
 
@@ -90,10 +89,9 @@ async def describe_held(cluster: ClusterClient, held: PartitionOffsets) -> str:
 async def require_stable(cluster: ClusterClient, ends: PartitionOffsets, deadline: float) -> None:
     """Wait like `held_back`, and raise OpenTransactionError if a transaction stays open."""
     if held := await held_back(cluster, ends, deadline):
-        raise OpenTransactionError(
-            f"Cannot read to the end: {await describe_held(cluster, held)}. End that transaction, or pass "
-            "stable_only=True to read only the records before it."
-        )
+        reason = f"Cannot read to the end: {await describe_held(cluster, held)}."
+        advice = "End that transaction, or pass stable_only=True to read only the records before it."
+        raise OpenTransactionError(f"{reason} {advice}", reason)
 
 
 async def _producer_at(cluster: ClusterClient, partition: TopicPartition, offset: int) -> int | None:

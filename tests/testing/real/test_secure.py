@@ -41,6 +41,20 @@ def test_a_user_may_do_nothing_else(kafka: Cluster, user: str, line: str) -> Non
     cli(line, "--command-config", kafka.client_file("admin"))
 
 
+def test_a_read_to_the_end_fails_if_it_may_not_look_for_due_records(kafka: Cluster) -> None:
+    topic = kafka.topic("orders")
+    with kraft.sync.connect(kafka.settings("admin")) as client:
+        client.topic(topic, value=str).send("tea")
+        client.topic(topic, value=str).send("milk", after=3600)
+    denial = "acls create --deny --principal User:reader --operation read --topic kraft-delayed.orders"
+    cli(denial, "--command-config", kafka.client_file("admin"))
+    with kraft.sync.connect(kafka.settings("reader")) as client:
+        orders = client.topic(topic, value=str)
+        with pytest.raises(kraft.SecurityError, match="deliver_delayed=False"):
+            list(orders.read(until_end=True))
+        assert [record.value for record in orders.read(until_end=True, deliver_delayed=False)] == ["tea"]
+
+
 @pytest.mark.linux
 async def test_faults_work_as_without_security(kafka: Cluster) -> None:
     topic = await kafka.topic()

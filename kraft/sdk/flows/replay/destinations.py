@@ -54,10 +54,8 @@ class ReplayDestinations:
             try:
                 self._superseded[topic] = await superseded_letters(self._runtime, self._source, topic)
             except OpenTransactionError as error:
-                without_option = error.message.partition(", or pass stable_only")[0]
-                raise OpenTransactionError(
-                    f"{without_option}, because it may have newer records of the dead letters' keys."
-                ) from None
+                advice = "End that transaction, because it may have newer records of the dead letters' keys."
+                raise OpenTransactionError(f"{error.reason} {advice}", error.reason) from None
         return (partition, offset) in self._superseded[topic]
 
     def addressees(self, topic: str, groups: Collection[str | None]) -> set[str]:
