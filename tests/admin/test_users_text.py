@@ -13,6 +13,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 import kraft
+from kraft.admin.operations.access.users import UserCredential, list_credentials, set_credential
 from kraft.admin.operations.target import Target
 from kraft.launch.local_cluster import HOST
 from kraft.process.complaints import complaint
@@ -76,6 +77,9 @@ async def test_in_commands_screens_and_metrics(cli, kraft_plan, bootstrap, name)
         producer = await open_transaction(target, odd, name)
         await cli.run("quotas set producer_byte_rate=1MiB --client-id", odd)
         await cli.run(f"queues create --no-dead-letters --topic {name}", f"q{odd}")
+        # The command refuses such a name for a new user, but another tool may have stored it.
+        await set_credential(target, UserCredential(odd, "SCRAM-SHA-512", 4096), "first password")
+        await until(lambda: list_credentials(target), lambda stored: any(one.user == odd for one in stored))
         await cli.run("users set", odd, input="password\n")
         try:
             await check_commands(cli, name, odd)
