@@ -23,6 +23,7 @@ from kraft.server.broker.configuration import BrokerConfiguration
 from kraft.server.broker.disks.cluster_memory import CLUSTER_PROPERTIES
 from kraft.server.config import NodeConfig
 from kraft.server.config.start import Start
+from kraft.server.config.values import SecurityProtocol
 from kraft.server.data_directories import FormatError
 from kraft.server.object_store.opening import open_store, parse_url
 from kraft.server.object_store.reading import list_catalogs
@@ -222,6 +223,8 @@ def _time_ms(text: str) -> int:
 def _check_security(config: NodeConfig, old: MetadataImage) -> None:
     had = {listener.protocol for broker in old.brokers.values() for listener in broker.secured_listeners}
     has = [config.network.protocols[name] for name, _ in config.network.listeners]
+    if config.requires_tls and not config.is_broker:  # the brokers that join get this protocol
+        has.append(SecurityProtocol.SASL_SSL)
     had_logins = any("SASL" in name for name in had)
     had_tls = any("SSL" in name for name in had)
     lacks = {

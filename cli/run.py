@@ -115,10 +115,14 @@ def _plain_config(start: Start) -> NodeConfig:
     return build_config(start.given, start.process, start.machine)
 
 
+def _may_be_member(start: Start) -> bool:
+    is_declared = any(key.name in start.given for key in JOINING)
+    return start.flags.init or start.has_token or start.may_have_membership or is_declared
+
+
 def _member_config(start: Start, check: Callable[[NodeConfig], object] | None = None) -> NodeConfig | None:
     """Found or join a cluster if the user asks for that. None for a node that is no member."""
-    is_declared = any(key.name in start.given for key in JOINING)
-    if not (start.flags.init or start.has_token or start.may_have_membership or is_declared):
+    if not _may_be_member(start):
         return None
     import_node()
     from kraft.server.joining.entry import enter
@@ -153,13 +157,25 @@ def _config_of(start: Start) -> NodeConfig:
         raise start.mistake(RESTORE_URL, "is empty. Give the URL of the backup")
     if not start.text(RESTORE_URL) and start.text(RESTORE_POINT):
         raise start.mistake(RESTORE_POINT, "needs a backup to restore. Add --restore")
-    if not start.text(RESTORE_URL) or start.text("process.roles") == "controller":
+    if not start.text(RESTORE_URL):
         return _member_config(start) or _plain_config(start)
+    if start.text("process.roles") == "controller" and not _may_be_member(start):
+        return _controller_beside_restore(start)
     import_node()
     from cli.restore import RestoreStart
 
     restore = RestoreStart(start)
     return restore.applied_to(_member_config(start, restore.check) or _plain_config(start))
+
+
+def _controller_beside_restore(start: Start) -> NodeConfig:
+    """Only a member passes a restore on to its brokers. A file with `restore.url` may be shared with them."""
+    reason = "a controller without --init or --join restores nothing"
+    if start.given[RESTORE_URL].origin == "--restore":
+        raise start.mistake(RESTORE_URL, f"{reason}. Pass --restore to the brokers instead")
+    config = _plain_config(start)
+    warning = f"{RESTORE_URL}: {reason}. Set it only on the brokers."
+    return msgspec.structs.replace(config, warnings=(*config.warnings, warning))
 
 
 def _with_processes(start: Start, wanted: str) -> Start:

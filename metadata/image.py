@@ -446,6 +446,8 @@ class MetadataImage(msgspec.Struct, frozen=True):
     autopilot: AutopilotRecord = IDLE_AUTOPILOT
     admitted_nodes: Mapping[int, PeerEndpoint] = msgspec.field(default_factory=dict)
     """The address of each node that has got its id by joining, and has not registered yet."""
+    controller_nodes: Mapping[int, PeerEndpoint] = msgspec.field(default_factory=dict)
+    """The address of each node that has founded or joined the cluster as a controller without a broker."""
     join_token: JoinTokenRecord = FIRST_JOIN_TOKEN
     controller_marks: Mapping[int, ControllerMarkRecord] = msgspec.field(default_factory=dict)
     mirrors: Mapping[str, MirrorRecord] = msgspec.field(default_factory=dict)

@@ -400,10 +400,14 @@ class UnregisteredBrokersRecord(msgspec.Struct, frozen=True):
 
 
 class AdmitNodeRecord(msgspec.Struct, frozen=True):
-    """Reserves an id for the joining node at this address, until a broker registers with the id."""
+    """Reserves an id for the joining node at this address, until a broker registers with the id.
+
+    A node that `is_only_controller` never registers, so its id stays reserved. That field needs level 18.
+    """
 
     node_id: int
     node_endpoint: PeerEndpoint
+    is_only_controller: bool = False
 
 
 class JoinTokenRecord(msgspec.Struct, frozen=True):

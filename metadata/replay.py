@@ -282,6 +282,7 @@ class _Draft:
         self._tokens = MapWriter(image.delegation_tokens)
         self._autopilot = image.autopilot
         self._admitted = _Lazy(image.admitted_nodes)
+        self._controller_nodes = _Lazy(image.controller_nodes)
         self._join_token = image.join_token
         self._marks = _Lazy(image.controller_marks)
         self._acl_changes: dict[Acl, bool] = {}
@@ -385,6 +386,9 @@ class _Draft:
                 self._tokens.set(record.token_id, record)
             case RemoveDelegationTokenRecord():
                 self._tokens.remove(record.token_id)
+            case AdmitNodeRecord(is_only_controller=True):
+                self._admitted.remove(record.node_id)
+                self._controller_nodes.set(record.node_id, record.node_endpoint)
             case AdmitNodeRecord():
                 self._admitted.set(record.node_id, record.node_endpoint)
             case JoinTokenRecord():
@@ -409,6 +413,7 @@ class _Draft:
             delegation_tokens=self._tokens.result,
             autopilot=self._autopilot,
             admitted_nodes=self._admitted.result,
+            controller_nodes=self._controller_nodes.result,
             join_token=self._join_token,
             controller_marks=self._marks.result,
             mirrors=self._mirrors.result,

@@ -124,6 +124,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     yield from image.scram_credentials.values()
     yield from image.delegation_tokens.values()
     yield from (AdmitNodeRecord(*admission) for admission in image.admitted_nodes.items())
+    for node_id, endpoint in image.controller_nodes.items():
+        yield AdmitNodeRecord(node_id, endpoint, is_only_controller=True)
     if image.join_token.generation:
         yield image.join_token
     yield from image.controller_marks.values()

@@ -183,6 +183,8 @@ async def discover_voters(servers: Sequence[Address], make_peer: MakePeer) -> di
     """The voters by node id, from the first server that responds. Retries until cancelled."""
     connected = asyncio.Event()
     peers = {server: make_peer(ANY_NODE, server, connected.set, lambda: None) for server in servers}
+    now = asyncio.get_running_loop().time
+    warns_at = now() + _RETRY_INTERVAL  # a server that is only a broker may answer before a controller does
     async with contextlib.AsyncExitStack() as stack:
         for peer in peers.values():
             peer.start()
@@ -206,6 +208,8 @@ async def discover_voters(servers: Sequence[Address], make_peer: MakePeer) -> di
                         continue
                     # A single controller may advertise a name that only its own machine resolves.
                     return {node: Address(*at) if len(voters) > 1 else server for node, *at in voters}
+            if now() < warns_at:
+                continue
             Events("node").warning(
                 "controllers.not_found",
                 reason="; ".join(reasons),

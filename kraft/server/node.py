@@ -57,7 +57,6 @@ from kraft.server.quorum.storage.stored import LOG_DIRECTORY
 from kraft.server.readiness import Phases, Readiness
 from kraft.server.registry_port.routes import add_registry_routes
 from kraft.server.security.access_control import AccessControl
-from kraft.server.security.audit import AuditLog
 from kraft.server.security.expiry import ExpiryWarnings
 from kraft.server.security.kerberos.start import prepare_kerberos
 from kraft.server.security.open_listeners import warn_if_reachable, without_login
@@ -109,6 +108,14 @@ class _Starts(NamedTuple):
     registry: Bind | None = None
     http_api: Bind | None = None
     drain: Drain | None = None
+
+
+class _SharedParts(NamedTuple):
+    """What a node's routes need, whatever its roles. `controller()` leads to the active controller."""
+
+    authenticator: Authenticator
+    control: AccessControl
+    controller: Callable[[], ControllerClient]
 
 
 class Node:
@@ -247,8 +254,11 @@ class Node:
                 broker.register(server.handlers)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             self._spawn(stack, authenticator.run())
-            starts = self._add_routes(stack, server, member, broker, watch, authenticator)
-            come_up = self._add_joining(stack, server, member, broker)
+            control = self._access_control(broker)
+            client = cache(partial(self._controller_client, stack, member, broker))
+            shared = _SharedParts(authenticator, control, client)
+            starts = self._add_routes(stack, server, member, broker, watch, shared)
+            come_up = self._add_joining(stack, server, member, broker, shared)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, starts, broker)
             warn_if_reachable(without_login(config, self._tls))
@@ -413,17 +423,16 @@ class Node:
         server: NodeServer,
         member: QuorumMember | None,
         broker: BrokerServer | None,
-        audit: AuditLog,
+        shared: _SharedParts,
     ) -> AdmitKafka:
         """Serve `/ready` and systemd, and return the admission of admin clients. Parts are built at need."""
         config = self._config
-        client = cache(partial(self._controller_client, stack, member, broker))
         phases = Phases(self._started, self._stopping)
         readiness = Readiness(
             node_id=config.node_id,
             member=member,
             broker=broker,
-            controller=client,
+            controller=shared.controller,
             phases=phases,
             tls=self._tls,
             further=self._further,
@@ -445,9 +454,9 @@ class Node:
                     config=config,
                     cluster_id=cluster_id,
                     member=member,
-                    controller=client(),
+                    controller=shared.controller(),
                     tls=self._tls,
-                    audit=audit,
+                    audit=shared.control.audit,
                     clock=self._clock,
                     on_failure=self._fail,
                     is_wider_address=is_wider_address,
@@ -470,29 +479,37 @@ class Node:
         stack.push_async_callback(own.close)
         return ControllerClient(ChainMap({own.peer_id: own}, member.links.peers), self._clock.monotonic)
 
+    def _access_control(self, broker: BrokerServer | None) -> AccessControl:
+        if broker is not None:
+            return broker.context.rights.control
+        return AccessControl(self._config.settings.__getitem__, self._image, self._clock.monotonic)
+
     def _add_joining(
         self,
         stack: contextlib.AsyncExitStack,
         server: NodeServer,
         member: QuorumMember | None,
         broker: BrokerServer | None,
+        shared: _SharedParts,
     ) -> Callable[[NodeAddresses], None]:
         """Returns the function that admits other nodes, and announces this node. A token is written first."""
         if member is not None:
             serve_rotation(server.handlers, member.service, has_token=self._config.is_member)
-        if member is None or broker is None or not self._config.is_member:
+        if not self._config.is_member:
             return self._ready
         from kraft.server.joining.keeper import MembershipKeeper
+        from kraft.server.joining.member_roles import MemberRoles
 
+        roles = MemberRoles(member, broker, shared.controller())
         try:
-            keeper = MembershipKeeper(self._config, member, broker, server)
+            keeper = MembershipKeeper(self._config, roles, server, shared.control.audit)
         except JoinError as error:
             raise NodeFailureError(str(error)) from None
         self._spawn(stack, keeper.run(self._ready))
         if keeper.membership.is_secure:
             from kraft.server.joining.certificate_wiring import keep_certificates
 
-            self._spawn(stack, keep_certificates(self._config, keeper.membership, member, broker, server))
+            self._spawn(stack, keep_certificates(self._config, keeper.membership, roles, server))
         return keeper.admit_nodes
 
     def _add_routes(
@@ -502,16 +519,14 @@ class Node:
         member: QuorumMember | None,
         broker: BrokerServer | None,
         watch: LoopWatch,
-        authenticator: Authenticator,
+        shared: _SharedParts,
     ) -> _Starts:
         """Add the HTTP routes, and the admission of Kafka clients on the same port."""
         config = self._config
         cluster_id = self._identity.cluster_id
         image = partial(_newest_image, member, broker)
-        if broker is None:
-            control = AccessControl(config.settings.__getitem__, image, self._clock.monotonic)
-        else:
-            control = broker.context.rights.control
+        authenticator = shared.authenticator
+        control = shared.control
         is_current = partial(self._has_current_metadata, member, broker)
         may = operators_permissions(
             config=config,
@@ -544,7 +559,7 @@ class Node:
             tls=self._tls,
             audit=control.audit,
         )
-        admit_kafka = self._add_operators(stack, server, member, broker, control.audit)
+        admit_kafka = self._add_operators(stack, server, member, broker, shared)
         if config.settings["console.enable"]:
             view = LocalClusterView(next(role for role in (member, broker) if role is not None), self._clock)
             add_console_routes(server, config, cluster_id, view, self._tls)
@@ -615,7 +630,7 @@ class Node:
             _configured_servers(config),
             auto_join=bool(config.settings["controller.quorum.auto.join.enable"]),
             is_standalone=bool(config.settings["controller.quorum.standalone"]),
-            are_brokers_controllers=config.is_member,
+            are_brokers_controllers=config.is_member and config.is_broker,
             keeps_voters_odd=config.cluster.keeps_voters_odd,
             later_servers=config.cluster.later_servers,
         )

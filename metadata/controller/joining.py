@@ -2,10 +2,12 @@
 
 A node without an id is known by its address. So a repeated request gets the same id, and so does a node that
 returns with an empty disk. An IP address may have been recycled, so the id of a node with the only copy of a
-partition goes only to a node that asks for it. The id of an unregistered broker is never given out again.
+partition goes only to a node that asks for it. The id of an unregistered broker is never given out again, and
+an id never passes between a broker and a node that is only a controller.
 """
 
 import ipaddress
+from collections.abc import Mapping
 from itertools import count
 from typing import Final
 
@@ -46,27 +48,49 @@ def decide_joining(
 def _admit(image: MetadataImage, command: AdmitNode) -> Decision[AdmitNodeReply]:
     if command.token_generation != image.join_token.generation:
         raise _refusal(ROTATED)
+    if command.is_only_controller:
+        require(image, Level.SAFE_DEFAULTS, "Joining as a controller without a broker")
     node_id = command.wanted_id
     if node_id is not None:
         _check_wanted(image, command, node_id)
-    elif (node_id := _node_at(image, command.node_endpoint)) is not None:
+    elif (node_id := _node_at(image, command)) is not None:
         _check_no_only_copy(image, node_id, command.node_endpoint)
     else:
-        taken = {*image.brokers, *image.unregistered_brokers, *image.admitted_nodes, *command.voter_ids}
-        node_id = next(candidate for candidate in count(1) if candidate not in taken)
-    if node_id in image.brokers or image.admitted_nodes.get(node_id) == command.node_endpoint:
+        node_id = _free_id(image, command)
+    reserved = _reservations(image, command)
+    if node_id in image.brokers or reserved.get(node_id) == command.node_endpoint:
         # A deposed controller may not know of a rotation, and cannot commit this record.
         return Decision([NoOpRecord()], AdmitNodeReply(node_id))
-    if len(image.admitted_nodes) >= MAX_ADMITTED:
+    if len(reserved) >= MAX_ADMITTED:
         raise _refusal(f"{MAX_ADMITTED} admitted nodes have never started. Join from one of their addresses.")
-    return Decision([AdmitNodeRecord(node_id, command.node_endpoint)], AdmitNodeReply(node_id))
+    record = AdmitNodeRecord(node_id, command.node_endpoint, command.is_only_controller)
+    return Decision([record], AdmitNodeReply(node_id))
 
 
-def _node_at(image: MetadataImage, endpoint: PeerEndpoint) -> int | None:
-    """The node that had this address last."""
-    for node_id, admitted_at in image.admitted_nodes.items():
+def _reservations(image: MetadataImage, command: AdmitNode) -> Mapping[int, PeerEndpoint]:
+    """The reserved ids of the applicant's kind of node."""
+    return image.controller_nodes if command.is_only_controller else image.admitted_nodes
+
+
+def _free_id(image: MetadataImage, command: AdmitNode) -> int:
+    taken = {
+        *image.brokers,
+        *image.unregistered_brokers,
+        *image.admitted_nodes,
+        *image.controller_nodes,
+        *command.voter_ids,
+    }
+    return next(candidate for candidate in count(1) if candidate not in taken)
+
+
+def _node_at(image: MetadataImage, command: AdmitNode) -> int | None:
+    """The node of the applicant's kind that had its address last."""
+    endpoint = command.node_endpoint
+    for node_id, admitted_at in _reservations(image, command).items():
         if admitted_at == endpoint:
             return node_id
+    if command.is_only_controller:
+        return None
     nodes = (broker for broker in image.brokers.values() if broker.process_of is None)
     registered = [broker for broker in nodes if broker.node_endpoint == endpoint]
     return max(registered, key=lambda broker: broker.epoch).broker_id if registered else None
@@ -101,7 +125,12 @@ def _check_wanted(image: MetadataImage, command: AdmitNode, node_id: int) -> Non
     if node_id in image.unregistered_brokers:
         raise _refusal(f"node {node_id} was removed from the cluster. {advice}")
     broker = image.brokers.get(node_id)
-    holder = image.admitted_nodes.get(node_id) if broker is None else broker.node_endpoint
+    if broker is not None and command.is_only_controller:
+        raise _refusal(f"the id {node_id} belongs to a broker. {advice}")
+    if node_id in image.controller_nodes and not command.is_only_controller:
+        raise _refusal(f"the id {node_id} belongs to a controller. {advice}")
+    reserved = image.controller_nodes.get(node_id) or image.admitted_nodes.get(node_id)
+    holder = reserved if broker is None else broker.node_endpoint
     has_moved = command.has_data and not image.is_active(node_id)
     if holder == command.node_endpoint or has_moved:
         return

@@ -312,7 +312,7 @@ def test_a_member_refuses_what_contradicts_its_data(line: str, expected: str) ->
     [
         ("--join missing", "cannot read missing"),
         ("--join plain --secure", "without security"),
-        ("--init --role broker", "both roles"),
+        ("--init --role broker", "only a controller can create a cluster"),
         ("--init --controller-quorum-voters 1@a:1,2@b:1", "chooses its voters"),
         ("--init --secure --listeners PLAINTEXT://127.0.0.1:0", "PLAINTEXT has no TLS"),
         ("--init --port 65535", "Use 1 to 65534"),

@@ -25,6 +25,7 @@ from kraft.server.transport.handshake import ANY_NODE
 from metadata.calls import KNOWN_QUORUM
 from metadata.controller.voter_rules import was_removed
 from metadata.levels import KRAFT_VERSION
+from metadata.node_addresses import sole_controllers
 from metadata.serde import from_wire
 
 CHECK_INTERVAL: Final = 1.0
@@ -52,7 +53,7 @@ class EntrySettings(msgspec.Struct, frozen=True):
     auto_join: bool = False
     is_standalone: bool = False
     are_brokers_controllers: bool = False
-    """Whether each node has both roles, as after `--init` and `--join`."""
+    """Whether brokers may be controllers too, as in a cluster of members with both roles."""
     keeps_voters_odd: bool = False
     later_servers: Callable[[], Sequence[tuple[str, int]]] = tuple
     """Further `servers`, which become known while the controller runs."""
@@ -115,12 +116,18 @@ class QuorumEntry:
             await asyncio.sleep(CHECK_INTERVAL)
 
     def _strays(self) -> dict[int, tuple[str, int]]:
-        """The fenced nodes that are no voters. A reverted first node leads alone, and looks for nobody."""
-        brokers = self._service.image.brokers.values() if self._settings.are_brokers_controllers else ()
-        return {
-            broker.broker_id: (broker.node_endpoint.host, broker.node_endpoint.port)
+        """The absent nodes that are no voters. A reverted first node leads alone, and looks for nobody."""
+        image = self._service.image
+        brokers = image.brokers.values() if self._settings.are_brokers_controllers else ()
+        fenced = {
+            broker.broker_id: broker.node_endpoint
             for broker in brokers
-            if broker.fenced and broker.process_of is None and not self._driver.knows(broker.broker_id)
+            if broker.fenced and broker.process_of is None
+        }
+        return {
+            node_id: (endpoint.host, endpoint.port)
+            for node_id, endpoint in (sole_controllers(image) | fenced).items()
+            if node_id != self._driver.node_id and not self._driver.knows(node_id)
         }
 
     def _leader_id(self) -> int | None:

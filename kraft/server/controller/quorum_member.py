@@ -73,6 +73,8 @@ class QuorumMember:
         mark_format: Callable[[MetadataImage], None],
     ) -> None:
         self._is_assembled = False
+        self.on_state_changed: list[Callable[[MetadataImage], None]] = []
+        """Listeners that get the committed image after each change of the image or the leadership."""
         self._mark_format = mark_format
         self._setup = setup
         self._clock = clock
@@ -145,6 +147,8 @@ class QuorumMember:
         self.autopilot.state_changed()
         self.endpoints.state_changed()
         self._mark_format(self.service.image)
+        for listener in self.on_state_changed:
+            listener(self.service.image)
 
     @property
     def is_voter(self) -> bool:

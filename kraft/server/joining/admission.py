@@ -91,6 +91,7 @@ class JoinAdmission:
             wanted_id=application.node_id,
             has_data=application.has_data,
             voter_ids=tuple(self._controller.peers),
+            is_only_controller=application.is_only_controller,
         )
         try:
             reply = await self._controller.call(command, CONTROLLER_TIMEOUT)

@@ -35,7 +35,7 @@ class KnownNodes(Protocol):
 
     @property
     def is_served(self) -> bool:
-        """Whether this node's broker serves."""
+        """Whether this node follows the cluster's metadata."""
 
     @property
     def voters(self) -> int:

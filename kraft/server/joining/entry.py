@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from kraft.credentials.private_files import PRIVATE
 from kraft.process.events import Events, configure_logging
 from kraft.process.random_ids import random_id
-from kraft.server.config import Address, ConfigError, NodeConfig
+from kraft.server.config import Address, ConfigError, NodeConfig, Role
 from kraft.server.config.sources import IMAGE_ROOT
 from kraft.server.config.start import JOIN_VARIABLE, MEMBERSHIP_FILE, Start, StartFlags
 from kraft.server.config.values import Secret, parse_address
@@ -31,7 +31,7 @@ from kraft.server.joining.membership import ClusterSecrets, MembershipFile, read
 from kraft.server.joining.own_host import choose_host, is_guess, present_host
 from kraft.server.joining.renaming import check_consent, has_changed_unasked, is_copy, is_same_host, separated
 from kraft.server.joining.secure_layout import SecureLayout
-from kraft.server.joining.settings import SECRET_KEYS, STANDALONE, member_config
+from kraft.server.joining.settings import ROLES, SECRET_KEYS, STANDALONE, given_roles, member_config
 from kraft.server.joining.tokens import (
     PREFIX,
     SECRET_BYTES,
@@ -350,7 +350,10 @@ def _first_start(
         is_secure=start.flags.secure if token is None else token.is_secure,
         is_founder=True,
         keeps_defaults=False,
+        roles=given_roles(start) or tuple(Role),
     )
+    if token is None:
+        _check_may_vote(start, draft)
     config = member_config(start, draft)
     _check_owner(start, config, owner, token)
     _check_secure_keys(start, declared, is_secure=draft.is_secure)
@@ -370,15 +373,26 @@ def _first_start(
         return founded
     wanted = None if given_id is None and owner is None else config.node_id
     application = Application(
-        config.network.advertised_node_listener, secrets.token_hex(16), wanted, has_data=owner is not None
+        address=config.network.advertised_node_listener,
+        attempt=secrets.token_hex(16),
+        node_id=wanted,
+        has_data=owner is not None,
+        is_only_controller=not config.is_broker,
     )
     result = loops.run(apply(token, application, config.network, is_replica=start.flags.init))
     if isinstance(result, NoClusterYet):
+        _check_may_vote(start, draft)
         founded = _found(start, declared, config, draft, owner)
         if owner is None and not start.text(RESTORE_URL) and len(token.addresses) == 1:
             _note_founding()
         return founded
     return _join(start, draft, token, result)
+
+
+def _check_may_vote(start: Start, founder: MembershipFile) -> None:
+    if Role.CONTROLLER not in founder.roles:
+        advice = "Start a controller with --init, and this node with --join"
+        raise start.mistake(ROLES, f"only a controller can create a cluster. {advice}")
 
 
 def _check_owner(
@@ -438,6 +452,7 @@ def _join(start: Start, draft: MembershipFile, token: JoinToken, granted: Grante
         others=granted.nodes,
         is_founder=False,
         keeps_defaults=granted.keeps_defaults,
+        restore=granted.restore,
     )
     with locked_directories([start.directory]):
         if authority is not None:

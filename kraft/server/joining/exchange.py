@@ -48,6 +48,7 @@ class Application(msgspec.Struct, frozen=True):
     attempt: str
     node_id: int | None = None
     has_data: bool = False
+    is_only_controller: bool = False
 
 
 class Comparison(msgspec.Struct, frozen=True):
@@ -78,6 +79,8 @@ class Granted(msgspec.Struct, frozen=True, tag=True):
     nodes: tuple[Address, ...]
     authority: Authority | None = None
     keeps_defaults: bool = True
+    restore: dict[str, str] = {}
+    """The settings of a restore that waits for a broker."""
 
 
 class Refused(msgspec.Struct, frozen=True, tag=True):

@@ -9,7 +9,7 @@ import msgspec
 
 from kraft.credentials.private_files import replace_file
 from kraft.process.events import Events
-from kraft.server.config import Address
+from kraft.server.config import Address, Role
 from kraft.server.config.start import MEMBERSHIP_FILE
 from kraft.server.joining.errors import JoinError
 from kraft.server.transport.handshake import mac
@@ -64,6 +64,9 @@ class MembershipFile(msgspec.Struct, frozen=True):
     An only voter without that entry is from an earlier image. A later entry would also stop an only voter
     from a backup, whose nodes are copied one after the other.
     """
+    roles: tuple[Role, ...] = tuple(Role)
+    restore: dict[str, str] = {}
+    """The `restore.*` settings of a first controller, for the brokers that join before the restore begins."""
 
 
 def read_membership(directory: str) -> MembershipFile | None:

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from kraft.server.config import Address, NodeConfig, Role, Setting, build_config
-from kraft.server.config.network import DEFAULT_KAFKA_PORT
+from kraft.server.config.network import DEFAULT_KAFKA_PORT, DEFAULT_NODE_PORT
 from kraft.server.config.start import MEMBERSHIP_FILE, Start
 from kraft.server.config.values import (
     VoterAddress,
@@ -17,6 +17,7 @@ from kraft.server.config.values import (
 from kraft.server.joining.membership import MembershipFile
 from kraft.server.joining.secure_layout import ADMIN, MECHANISMS, SecureLayout
 
+ROLES: Final = "process.roles"
 VOTERS: Final = "controller.quorum.voters"
 STANDALONE: Final = "controller.quorum.standalone"
 SECRET_KEYS: Final = frozenset({"cluster.secret", "cluster.secret.file"})
@@ -35,14 +36,21 @@ _NO_VOTERS: Final = (
 )
 
 
+def given_roles(start: Start) -> tuple[Role, ...] | None:
+    """The roles that the user has named. None without any, or if `build_config` will report a mistake."""
+    names = parse_items(start.text(ROLES))
+    return tuple(role for role in Role if role.value in names) or None
+
+
 def member_config(start: Start, membership: MembershipFile) -> NodeConfig:
     """The configuration of a member at `membership.host`. Raises ConfigError."""
-    roles = set(parse_items(start.text("process.roles")))
-    if roles and roles != {role.value for role in Role}:
-        raise start.mistake(
-            "process.roles", "a node with --init or --join has both roles. Remove the setting"
+    if given_roles(start) not in (None, membership.roles):
+        stored = " and a ".join(sorted(role.value for role in membership.roles))
+        reason = (
+            f"{start.directory} belongs to a {stored}. Remove the setting, or join with an empty directory"
         )
-    own = _identity(start, membership) | _listeners(start, membership)
+        raise start.mistake(ROLES, reason)
+    own = _identity(start, membership) | _listeners(start, membership) | membership.restore
     if membership.is_secure:
         own |= _security(start, own.get("listeners", start.text("listeners")))
         own[_KEEP] = str(membership.keeps_defaults).lower()
@@ -84,15 +92,21 @@ def _omitted_defaults(start: Start, own: Mapping[str, str], *, are_kept: bool) -
 
 
 def _identity(start: Start, membership: MembershipFile) -> dict[str, str]:
-    own = {"node.id": str(membership.node_id), "cluster.id": membership.cluster_id}
+    own = {
+        "node.id": str(membership.node_id),
+        "cluster.id": membership.cluster_id,
+        ROLES: ",".join(sorted(role.value for role in membership.roles)),
+    }
     if SECRET_KEYS.isdisjoint(start.given):
         own["cluster.secret"] = membership.secrets.link_secret
     if membership.is_founder:
         own["autopilot.enable"] = "true"
     if membership.others:  # then a founder that has lost its metadata log must not begin another log
         own[_BOOTSTRAP] = ",".join(map(str, membership.others))
-    else:
+    elif Role.CONTROLLER in membership.roles:
         own[STANDALONE] = "true"
+    else:  # only for the checks before a broker has joined
+        own[_BOOTSTRAP] = str(Address(membership.host, DEFAULT_NODE_PORT))
     return own
 
 
@@ -103,7 +117,7 @@ def _listeners(start: Start, membership: MembershipFile) -> dict[str, str]:
     if not clients.is_loopback:
         clients = clients._replace(host="")
     own = {}
-    if "listeners" not in start.given:
+    if "listeners" not in start.given and Role.BROKER in membership.roles:
         own["listeners"] = f"{'SASL_SSL' if membership.is_secure else 'PLAINTEXT'}://{clients}"
     voter = _single_voter(start, membership)
     if _listener_names(start.text("listeners")).isdisjoint(

@@ -19,7 +19,9 @@ class AdmitNode(msgspec.Struct, frozen=True):
     has_data: bool = False
     """Whether the node has directories that were formatted for `wanted_id`."""
     voter_ids: tuple[int, ...] = ()
-    """The image does not list the controllers that are no brokers."""
+    """The image does not list the controllers that were configured by hand."""
+    is_only_controller: bool = False
+    """Such a node also sends this command itself, to record its present address. Needs level 18."""
 
 
 class AdmitNodeReply(msgspec.Struct, frozen=True):

@@ -38,6 +38,23 @@ def test_the_id_of_a_controller_is_not_given_out(two: Cluster) -> None:
     assert "controller" in two.refused(AdmitNode(Y, 0, wanted_id=3, voter_ids=(3,))).message
 
 
+def test_an_id_never_passes_between_a_broker_and_a_sole_controller(two: Cluster) -> None:
+    of_broker = two.image.brokers[2].node_endpoint
+    assert admit(two, of_broker, is_only_controller=True) == 3
+    assert admit(two, X, is_only_controller=True) == 4
+    assert admit(two, X) == 5
+    assert [admit(two, of_broker), admit(two, X, is_only_controller=True)] == [2, 4]
+    assert "a broker" in two.refused(AdmitNode(of_broker, 0, wanted_id=2, is_only_controller=True)).message
+    assert "a controller" in two.refused(AdmitNode(X, 0, wanted_id=4, has_data=True)).message
+
+
+def test_a_sole_controller_records_its_new_address(two: Cluster) -> None:
+    assert admit(two, X, is_only_controller=True) == 3
+    assert admit(two, Y, wanted_id=3, has_data=True, is_only_controller=True) == 3
+    assert two.image.controller_nodes == {3: Y}
+    assert decode_snapshot(encode_snapshot(two.image)).controller_nodes == {3: Y}
+
+
 def test_an_empty_disk_gets_the_id_of_its_address_unless_that_node_was_removed(two: Cluster) -> None:
     address = two.image.brokers[2].node_endpoint
     assert admit(two, address) == 2
