@@ -12,7 +12,7 @@ from kafkawire.private.backups import (
     RESTORE_TOPIC,
 )
 from kafkawire.private.call import PrivateCall
-from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
+from kafkawire.private.clients import LIST_HINDERED_CLIENTS, LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.disks import (
     DESCRIBE_DAMAGE,
     DESCRIBE_SPACE,
@@ -43,6 +43,7 @@ _CALLS: Final[list[PrivateCall[Any, Any]]] = [
     RESTORE_TOPIC,
     # clients
     LIST_UNSUPPORTED_CLIENTS,
+    LIST_HINDERED_CLIENTS,
     # joining
     ROTATE_JOIN_TOKEN,
     # disks

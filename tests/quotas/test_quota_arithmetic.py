@@ -13,6 +13,7 @@ from kafkawire.messages import decode_response, encode_response, response_class
 from kafkawire.produce import ProduceResult, encode_produce_response
 from kafkawire.throttle_time import has_throttle_time, with_throttle_time
 from kraft.server.broker.quotas import report
+from kraft.server.security.hindered_clients import HinderedClients
 from metadata.image import quota_entity
 from metadata.quotas import buckets
 from metadata.quotas.buckets import DEFAULT_WINDOWS, Buckets, RateBucket, TokenBucket, Windows, milliseconds
@@ -148,12 +149,14 @@ def test_lines_and_labels_are_bounded(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     stored = {entity(user=str(each)): {BYTES.value: 1.0} for each in range(1000)}
     stored[entity(client_id=None)] = {BYTES.value: 1.0}
-    throttling = report.ThrottleReport()
+    throttling = report.ThrottleReport(HinderedClients(float))
 
     def lines_for(clients: list[tuple[str, str]], now: float) -> int:
         caplog.clear()
         for client in clients:
-            throttling.note(BYTES, client_limits(stored, *client)[BYTES], 1.0, "peer", now)
+            throttling.note(
+                BYTES, client_limits(stored, *client)[BYTES], 1.0, report.ThrottledClient("h:1", "h"), now
+            )
         return len(caplog.records)
 
     assert lines_for([("1", "a")] * 10, 0) == 1

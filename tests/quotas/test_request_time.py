@@ -18,6 +18,7 @@ from kraft.server.broker.network.connection_limits import ConnectionLimits
 from kraft.server.broker.network.dispatch import Dispatcher
 from kraft.server.broker.network.listener import Listeners
 from kraft.server.broker.quotas.client_quotas import ClientQuotas
+from kraft.server.security.hindered_clients import HinderedClients
 from kraft.server.stepping.turns import Turns
 from metadata.records import QuotaEntityPart
 
@@ -38,7 +39,7 @@ class Served:
         handlers: dict[ApiKey, Callable[..., Any]] = {api.key: self._handle for api in APIS.values()}
         dispatcher = Dispatcher({}, handlers, gate, turns, print)
         self.listeners = Listeners(dispatcher.dispatch, ConnectionLimits())
-        quotas = ClientQuotas(BrokerConfiguration(1, {}), turns, self.now)
+        quotas = ClientQuotas(BrokerConfiguration(1, {}), turns, HinderedClients(self.now), self.now)
         stored = {(QuotaEntityPart("user", None),): {"request_percentage": 10.0}}
         quotas.update(stored, dispatcher, self.listeners.connections)
         with socket.create_server(("127.0.0.1", 0)) as server:

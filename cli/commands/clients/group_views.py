@@ -9,7 +9,7 @@ from kraft.admin.operations.groups.members import SHARE, GroupMember
 from kraft.admin.operations.groups.reset import ResetPlan
 from kraft.admin.operations.groups.reset_goals import OffsetChange
 from kraft.admin.operations.safe_text import counted
-from kraft.admin.operations.units import format_time
+from kraft.admin.operations.units import format_age, format_time
 
 _STATE_STYLES: Final = {"stable": "green", "empty": "dim", "dead": "dim"}
 
@@ -49,6 +49,7 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
         "members": members_cell(group),
         "lag": lag_cell(group),
         "lag time": lag_time_cell(group),
+        **rate_fields(group),
         "idle": _idle_cell(group),
         "note": note_cell(group),
     }
@@ -146,6 +147,24 @@ def lag_cell(group: GroupDetails) -> Styled:
 def lag_time_cell(group: GroupDetails) -> Styled:
     """The age of the oldest unread record; a lower bound if some ages are unknown."""
     return bound(">=", age(group.lag_ms), group.lag_ms_is_partial)
+
+
+def rate_fields(group: GroupDetails) -> dict[str, Cell]:
+    """The records in and out a second, and what follows for the lag. Empty if the rates are unknown."""
+    rates = group.rates
+    if rates is None:
+        return {}
+    if rates.is_falling_behind:
+        outlook = Styled("falling behind", "yellow")
+    elif rates.catch_up_ms is None:
+        outlook = Styled("not catching up", "yellow")
+    elif rates.catch_up_ms:
+        outlook = Styled(f"catches up in about {format_age(rates.catch_up_ms)}")
+    else:
+        outlook = Styled("keeps up")
+    if not rates.records_out and rates.catch_up_ms is None:
+        outlook = outlook._replace(text=f"{outlook.text}: no commit in {format_age(rates.window_ms)}")
+    return {"in/s": count(rates.records_in), "out/s": count(rates.records_out), "outlook": outlook}
 
 
 def note_cell(marked: GroupDetails | PartitionLag) -> Styled | None:

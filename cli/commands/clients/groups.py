@@ -11,7 +11,7 @@ import msgspec
 import typer
 
 from cli.commands.clients.group_views import group_view, list_view, reset_view
-from cli.commands.clients.observing import OBSERVATION, Observe, observed
+from cli.commands.clients.observing import OBSERVATION, Observe, observed, observed_with_rates
 from cli.frame.changes import Impact
 from cli.frame.completion import complete_groups, complete_topics
 from cli.frame.invocation import Invocation
@@ -118,7 +118,7 @@ async def list_groups(
     is_shown = session.output is not OutputFormat.NAME
     needs_lag = is_shown or topic is not None or sort is not _Order.NAME
     found = await listing.list_groups(session.target, lag=needs_lag, where=is_wanted)
-    groups = [group for group in found.groups if topic is None or topic in group.topics]
+    groups = [group for group in found.groups if topic is None or group.consumes(topic)]
     gaps = await hidden_groups(session.target) + found.gaps
     if idle_ms is not None:
         groups, unknown = await idle_groups(session.target, groups, idle_ms)
@@ -136,9 +136,14 @@ async def list_groups(
 
 @noun.command("describe", task="describe group {group!r}", examples=["kraft groups describe billing"])
 async def describe(session: Invocation, group: GroupArgument, *, observe: Observe = OBSERVATION) -> None:
-    """Show a group's lag in each partition, and its members."""
+    """Show a group's lag in each partition, and its members.
+
+    If the members are behind, the group is watched for some seconds to measure its rates.
+    """
     observe_ms = parse_duration_ms(observe)
-    groups = await observed(session, [await listing.describe_group(session.target, group)], observe_ms)
+    groups = [
+        await observed_with_rates(session, await listing.describe_group(session.target, group), observe_ms)
+    ]
     with suppress(OperationError, TimeoutError):  # few users may read the offsets topic
         async with asyncio.timeout(session.target.broker_timeout):
             groups = await with_idle_times(session.target, groups, _GLANCE_RECORDS)

@@ -12,6 +12,7 @@ from cli.commands.clients.group_views import (
     members_cell,
     note_cell,
     partitions_cell,
+    rate_fields,
     state_cell,
 )
 from cli.terminal.tables import Cell, Styled, age
@@ -53,10 +54,14 @@ def _mark(group: GroupDetails) -> Cell:
     """One word for a list; the group's own view has the whole note."""
     if group.stuck:
         word = "stuck"
+    elif any(partition.blocked_by for partition in group.offsets):
+        word = "blocked"
     elif group.deleted:
         word = "missed"
-    else:
+    elif group.beyond_end:
         word = "ahead"
+    else:
+        return ""
     note = note_cell(group)
     return note._replace(text=word) if note else ""
 
@@ -89,14 +94,18 @@ class GroupsView(TableView[GroupDetails]):
             return None
         self.gaps = listed.gaps
         return (
-            [group for group in listed.groups if self._topic in group.topics]
+            [group for group in listed.groups if group.consumes(self._topic)]
             if self._topic
             else listed.groups
         )
 
     def details(self, group: GroupDetails, width: int) -> list[Strip]:
-        """The whole note."""
-        return facts({"note": note_cell(group)}, width) if group.note else []
+        """The rates, and the whole note."""
+        return (
+            facts({**rate_fields(group), "note": note_cell(group)}, width)
+            if group.note or group.rates
+            else []
+        )
 
     def actions(self) -> Iterator[KeyAction]:
         """Open, reset and delete."""
@@ -146,6 +155,7 @@ class LagView(TableView[PartitionLag]):
             "state": state_cell(group),
             "lag": lag_cell(group),
             "lag time": lag_time_cell(group),
+            **rate_fields(group),
             "note": note_cell(group),
             "members": members_cell(group),
             "type": group.type,

@@ -449,7 +449,7 @@ def _context(
             lambda: memory_budgets(configuration, base.metadata.image),
         ),
         rights=ClientRights(access, base.metadata, lambda: base.replicas.topics),
-        quotas=ClientQuotas(configuration, base.turns, base.clock.monotonic),
+        quotas=ClientQuotas(configuration, base.turns, access.hindered, base.clock.monotonic),
         unsupported_clients=UnsupportedClients(base.clock.monotonic),
         on_storage_failure=base.on_failure,
         shares=shares,

@@ -2,11 +2,18 @@
 
 from collections.abc import Callable
 
+from kafkawire.access.acls import AclOperation
 from kafkawire.access.authorizer import Authorizer, parse_super_users
 from kafkawire.access.index import NO_ACLS
-from kraft.server.security.audit import AuditedAction, AuditedCaller, AuditLog
+from kafkawire.private.clients import Hindrance
+from kraft.server.security.audit import AuditedAction, AuditedCaller, AuditLog, FailedLogin
+from kraft.server.security.hindered_clients import HinderedClients
 from metadata.configs.types import ConfigValue
-from metadata.image import EMPTY_IMAGE, MetadataImage
+from metadata.image import EMPTY_IMAGE, MetadataImage, ScramKey
+from metadata.records import ScramMechanism
+
+_LOOKS = (AclOperation.DESCRIBE, AclOperation.DESCRIBE_CONFIGS)
+"""Healthy clients ask for such things, and do without them."""
 
 
 class AccessControl:
@@ -26,6 +33,8 @@ class AccessControl:
         assert isinstance(categories, tuple)
         assert isinstance(lines, int)
         self.audit = AuditLog(categories, lines, now)
+        self.audit.on_failed_login.append(self._note_failed_login)
+        self.hindered = HinderedClients(now)
         self.enabled = bool(setting("authorizer.class.name"))
         """Whether an authorizer is configured. Without an authorizer, everything is allowed."""
         self._image = image
@@ -53,7 +62,27 @@ class AccessControl:
             return True
         verdict = self.authorizer().decide(caller.principal, caller.address[0], *action)
         self.audit.decided(caller, action, verdict, change)
+        if not verdict.allowed and action.operation not in _LOOKS:
+            self.hindered.note(
+                Hindrance.DENIAL,
+                caller.address[0],
+                principal=caller.principal,
+                client_id=caller.client_id,
+                subject=f"{action.resource_type.name} {action.name}",
+                detail=action.operation.name,
+            )
         return verdict.allowed
+
+    def _note_failed_login(self, login: FailedLogin) -> None:
+        credentials = self._image().scram_credentials
+        is_user = any(ScramKey(login.claimed_user, mechanism) in credentials for mechanism in ScramMechanism)
+        self.hindered.note(
+            Hindrance.LOGIN,
+            login.host,
+            principal=f"User:{login.claimed_user}" if is_user else "",
+            subject=login.mechanism,
+            detail=login.listener,
+        )
 
     def would_allow(self, principal: str, host: str, action: AuditedAction) -> bool:
         """Decide without a record, for lists that leave out what a principal may not see."""

@@ -56,6 +56,15 @@ class AuditedAction(NamedTuple):
     name: str
 
 
+class FailedLogin(NamedTuple):
+    """A refused login. `claimed_user` is any text of the client's, and may be a misplaced password."""
+
+    host: str
+    listener: str
+    mechanism: str
+    claimed_user: str
+
+
 class PolledChange(str):
     """A change that its caller repeats while waiting. A poll may start the change anew, so it has a line."""
 
@@ -90,6 +99,7 @@ class AuditLog:
         }
         self._limit = lines_per_period
         self._now = now
+        self.on_failed_login: list[Callable[[FailedLogin], None]] = []
         self._period_ends = -PERIOD
         self._budgets: dict[Category, _Budget] = {}
         self._logins: Counter[_Login] = Counter()
@@ -120,6 +130,8 @@ class AuditLog:
         self, address: tuple[str, int], listener: str, mechanism: str, reason: str, user: str = ""
     ) -> None:
         """Record a failed login. `user` is the name that the client claimed. No text may hold a secret."""
+        for listen in self.on_failed_login:
+            listen(FailedLogin(address[0], listener, mechanism, user))
         if self._admits(Category.FAILED_LOGINS, address[0], "login"):
             texts = _safe(
                 user=user, peer=_peer(address), listener=listener, mechanism=mechanism, reason=reason

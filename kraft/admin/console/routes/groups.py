@@ -18,6 +18,7 @@ from kraft.admin.console.routes.sampled import (
     visible_gaps,
 )
 from kraft.admin.operations.groups.listing import GroupDetails
+from kraft.admin.operations.groups.progress import GroupRates
 from kraft.admin.operations.groups.removal import GroupDeletionPlan, apply_group_deletion, plan_group_deletion
 from kraft.admin.operations.groups.reset import ResetPlan, apply_reset, plan_reset
 from kraft.admin.operations.groups.reset_goals import parse_goal
@@ -39,6 +40,7 @@ class ReadingGroup(msgspec.Struct, frozen=True):
     deleted: int
     beyond_end: int
     note: str
+    rates: GroupRates | None
 
     @staticmethod
     def of(group: GroupDetails) -> ReadingGroup:

@@ -132,7 +132,7 @@ async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:
     groups = tuple(
         ReadingGroup.of(within_topic(group, given.topic))
         for group in watcher.groups.groups
-        if given.topic in group.topics and not group.remembers_replays
+        if group.consumes(given.topic)
         if call.may_describe("GROUP", group.group_id)
     )
     return TopicPage(

@@ -83,16 +83,23 @@ def slow_groups(evidence: Evidence) -> Iterator[Finding]:
 
 def stuck_groups(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions in which records wait, while their member commits in no partition."""
-    if stuck := [group for group in evidence.groups if group.stuck and group.type != SHARE]:
+
+    def is_unexplained(partition: PartitionLag) -> bool:
+        return partition.stuck and partition.blocked_by is None
+
+    consumers = (group for group in evidence.groups if group.type != SHARE and group.stuck)
+    if stuck := [group for group in consumers if any(map(is_unexplained, group.offsets))]:
         watched = format_duration(evidence.limits.watch_ms)
         summary = (
             f"{counted(len(stuck), 'group')} stuck: records are waiting, with no commit within {watched}."
         )
         advice = (
-            "Look for a record that fails repeatedly, a blocked consumer, or an open transaction. "
+            "Look for a record that fails repeatedly, or a blocked consumer. "
             "For consumers that commit less often, `kraft doctor --observe 2m` watches longer."
         )
-        subjects = _partitions(stuck, lambda partition: _stall(partition) if partition.stuck else "")
+        subjects = _partitions(
+            stuck, lambda partition: _stall(partition) if is_unexplained(partition) else ""
+        )
         yield _about(stuck, "group-stuck", "warning", summary, subjects, advice)
 
 

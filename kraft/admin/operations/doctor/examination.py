@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.private.backups import BackupStatus
-from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS
+from kafkawire.private.clients import LIST_HINDERED_CLIENTS, LIST_UNSUPPORTED_CLIENTS
 from kafkawire.private.load import BrokerLoad
 from kraft.admin.operations.access.acl_selection import Acl
 from kraft.admin.operations.access.acls import has_authorizer, list_acls
@@ -31,6 +31,7 @@ from kraft.admin.operations.doctor import (
     backup_rules,
     client_rules,
     damage_rules,
+    hindrance_rules,
     iceberg_rules,
     load_rules,
     mirror_rules,
@@ -114,7 +115,12 @@ RULES: Final = {
     "late records": _check(mirror_rules.late_changes, Source.MIRRORS),
     "promotions": _check(mirror_rules.unfinished_changes, Source.MIRRORS),
     "clients": _check(client_rules.unsupported_clients, Source.CLIENTS),
+    "quotas": _check(hindrance_rules.throttled_clients, Source.CLIENTS),
+    "logins": _check(hindrance_rules.failed_logins, Source.CLIENTS),
+    "denials": _check(hindrance_rules.denied_clients, Source.CLIENTS),
+    "refused writes": _check(hindrance_rules.refused_writers, Source.CLIENTS),
     "transactions": _check(client_rules.transactions, Source.TOPICS, Source.TRANSACTIONS),
+    "blocked groups": _check(hindrance_rules.blocked_groups, Source.TOPICS, Source.GROUPS, Source.AGES),
     "stuck groups": _check(
         client_rules.stuck_groups, Source.TOPICS, Source.GROUPS, Source.WATCH, Source.AGES
     ),
@@ -185,6 +191,7 @@ async def examine_cluster(
     evidence = await _with_details(target, evidence, history, coverage)
     evidence = await _with_damage(target, evidence, coverage)
     evidence = await _with_brokers_own(target, evidence, coverage)
+    evidence = await _with_hindered_clients(target, evidence, coverage)
     evidence = await _with_names_in_use(target, evidence, coverage)
     checked = tuple(name for name, check in RULES.items() if coverage.has_all(check.needs))
     incomplete = tuple(name for name in RULES if name not in checked)
@@ -318,6 +325,19 @@ async def _with_brokers_own(target: Target, evidence: Evidence, coverage: Covera
             [table.topic for table in (iceberg.tables if iceberg else ()) if table.is_captured],
         ),
     )
+
+
+async def _with_hindered_clients(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:
+    """Add the clients that the reachable brokers hold back or refuse."""
+    reachable = sorted(target.cluster.brokers.keys() - evidence.unreachable.keys())
+    asked = await coverage.attempt(
+        Source.CLIENTS, lambda: ask_knowing_brokers(target, reachable, LIST_HINDERED_CLIENTS)
+    )
+    if asked is None:
+        return evidence
+    coverage.note(Source.CLIENTS, asked.gaps)
+    clients = [client for of_broker in asked.responses.values() for client in of_broker]
+    return replace(evidence, hindered_clients=clients, own_client_id=target.cluster.options.client_id)
 
 
 async def _with_names_in_use(target: Target, evidence: Evidence, coverage: Coverage) -> Evidence:

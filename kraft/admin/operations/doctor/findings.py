@@ -6,7 +6,7 @@ from typing import Final, Literal
 import msgspec
 
 from kafkawire.private.backups import BackupStatus
-from kafkawire.private.clients import UnsupportedClient
+from kafkawire.private.clients import HinderedClient, UnsupportedClient
 from kafkawire.private.disks import WaitingPartition
 from kafkawire.private.load import BrokerLoad
 from kafkawire.private.mirrors import MirrorState
@@ -92,6 +92,9 @@ class Evidence(msgspec.Struct, frozen=True):
     topics_without_queues: Mapping[str, int | None] = {}
     """The records of the topics that keep unfinished tasks, and that belong to no queue."""
     unsupported_clients: Sequence[UnsupportedClient] = ()
+    hindered_clients: Sequence[HinderedClient] = ()
+    own_client_id: str | None = None
+    """The client id of the examination's own requests."""
     has_autopilot: bool = False
     mirrors: Sequence[MirrorStatus] = ()
     backup: BackupStatus = BackupStatus()

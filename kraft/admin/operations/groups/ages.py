@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from kraft.admin.operations.groups.blockers import find_blockers
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag, with_offsets
 from kraft.admin.operations.groups.unread import FirstUnread, LogPosition, UnreadSearch
@@ -36,7 +37,7 @@ class RecordAges:
     async def add_to(
         self, groups: Sequence[GroupDetails], topics: Sequence[CachedTopic] = ()
     ) -> list[GroupDetails]:
-        """The groups with `lag_ms` and `markers`. An age stays unknown without READ on its topic."""
+        """The groups with `lag_ms`, `markers` and `blocked_by`. These need READ on the topic."""
         lagging = _in_turns(groups)
         if not lagging:
             return list(groups)
@@ -45,11 +46,25 @@ class RecordAges:
         await self._look_up([progress for progress in lagging if progress.topic in ids], topics, ids)
         now_ms = self._clock.wall_ms()
 
-        def aged(group: GroupDetails, partition: PartitionLag) -> PartitionLag:
+        def first_unread(partition: PartitionLag) -> FirstUnread | None:
             known = self._known.get((ids.get(partition.topic, b""), _position(partition)))
-            return (
-                with_age(partition, known[0], now_ms) if known and _needs_age(group, partition) else partition
-            )
+            return None if known is None else known[0]
+
+        held = {
+            LogPosition(partition.topic, partition.partition, first.offset)
+            for partition in lagging
+            if partition.member_ids and (first := first_unread(partition)) and first.is_held
+        }
+        blockers = await find_blockers(self._target, held, topics, now_ms)
+
+        def aged(group: GroupDetails, partition: PartitionLag) -> PartitionLag:
+            first = first_unread(partition)
+            if first is None or not _needs_age(group, partition):
+                return partition
+            blocker = blockers.get(LogPosition(partition.topic, partition.partition, first.offset))
+            if blocker is not None and partition.member_ids:
+                partition = replace(partition, blocked_by=blocker)
+            return with_age(partition, first, now_ms)
 
         return [
             with_offsets(group, (aged(group, progress) for progress in group.offsets)) if group.lag else group
@@ -69,7 +84,7 @@ class RecordAges:
 
         def is_known(partition: PartitionLag) -> bool:
             first, read_at = self._known.get((ids[partition.topic], _position(partition)), (None, 0.0))
-            if first is None or now - read_at >= _FRESH_SECONDS:
+            if first is None or first.is_held or now - read_at >= _FRESH_SECONDS:
                 return False
             return first.timestamp_ms is not None or first.offset >= (partition.end or 0)
 

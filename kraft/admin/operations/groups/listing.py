@@ -228,6 +228,8 @@ def _combine(
             partition = replace(partition, lag=lag, lag_ms=0 if lag == 0 else lag_ms, deleted=0, tasks=tasks)
         elif committed is None and key in stored and end is not None and key in starts:
             partition = replace(partition, lag=max(0, end - starts[key]))
+        if group.remembers_replays:  # its offsets only mark dead letters, and nobody owes any reading
+            partition = replace(partition, lag=None, lag_ms=None, deleted=0)
         if key in ends.failures:
             gaps.append(ends.failures[key].reason)
         elif tasks is not None and tasks.in_flight is None:

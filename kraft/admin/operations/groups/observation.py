@@ -8,8 +8,11 @@ from msgspec.structs import replace
 
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.groups.ages import RecordAges
+from kraft.admin.operations.groups.listing import find_group
+from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.offsets import fetch_offsets
 from kraft.admin.operations.groups.progress import GroupDetails, with_offsets
+from kraft.admin.operations.groups.rates import RateMeter
 from kraft.admin.operations.groups.stalls import (
     SHORTEST_WATCH_MS,
     STUCK_AFTER_MS,
@@ -65,6 +68,27 @@ async def observe_groups(
         return with_offsets(group, offsets)
 
     return [marked(group) if group.group_id in stuck else group for group in aged]
+
+
+async def with_rates(
+    target: Target, group: GroupDetails, observe_ms: int = SHORTEST_WATCH_MS
+) -> GroupDetails:
+    """Add the rates of a group whose members are behind. The watch takes up to twice `observe_ms`.
+
+    The age of the lag must be known already, as far as it can be.
+    """
+    is_behind = bool(group.lag) and (group.lag_ms is None or group.lag_ms >= SHORTEST_WATCH_MS)
+    if not (observe_ms and is_behind and group.members) or group.type == SHARE:
+        return group
+    now = asyncio.get_running_loop().time
+    deadline = now() + 2 * observe_ms / 1000
+    meter = RateMeter()
+    while (rates := meter.rates(group)) is None and now() < deadline:
+        if (latest := await find_group(target, group.group_id)) is None:
+            break
+        meter.take(latest, round(now() * 1000))
+        await asyncio.sleep(min(_PAUSE, deadline - now()))
+    return replace(group, rates=rates)
 
 
 async def _standing_still(

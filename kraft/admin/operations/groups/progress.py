@@ -11,6 +11,33 @@ from kraft.admin.operations.groups.members import GroupMember
 from kraft.admin.operations.safe_text import counted
 
 
+class OpenTransaction(msgspec.Struct, frozen=True):
+    """A transaction at which a group waits. The id is None if it is hidden, or no coordinator knows it."""
+
+    producer_id: int
+    transactional_id: str | None
+    age_ms: int
+
+    @property
+    def name(self) -> str:
+        if self.transactional_id is None:
+            return f"the transaction of producer {self.producer_id}"
+        return f"the transaction {self.transactional_id}"
+
+
+class GroupRates(msgspec.Struct, frozen=True):
+    """The records a second that entered a group's partitions, and that the group committed, in a window.
+
+    `catch_up_ms` is 0 for a group that keeps up, and None if the lag does not shrink.
+    """
+
+    records_in: float
+    records_out: float
+    window_ms: int
+    catch_up_ms: int | None
+    is_falling_behind: bool
+
+
 class PartitionLag(msgspec.Struct, frozen=True):
     """A group's progress in a partition. Only a share group has several `member_ids`.
 
@@ -36,6 +63,7 @@ class PartitionLag(msgspec.Struct, frozen=True):
     stuck: bool = False
     note: str = ""
     tasks: TaskCounts | None = None
+    blocked_by: OpenTransaction | None = None
 
     @property
     def position(self) -> int:
@@ -79,6 +107,8 @@ class GroupDetails(msgspec.Struct, frozen=True):
     note: str = ""
     idle_ms: int | None = None
     idle_is_minimum: bool = False
+    rates: GroupRates | None = None
+    """None unless the group was watched for some seconds."""
 
     @property
     def is_active(self) -> bool:
@@ -89,6 +119,10 @@ class GroupDetails(msgspec.Struct, frozen=True):
     def remembers_replays(self) -> bool:
         """Whether the group is no consumer, and only marks the replayed dead letters of a topic."""
         return self.group_id.startswith(REPLAY_GROUP_PREFIX)
+
+    def consumes(self, topic: str) -> bool:
+        """Whether the group is a consumer of the topic."""
+        return topic in self.topics and not self.remembers_replays
 
 
 def with_lag(partition: PartitionLag) -> PartitionLag:
@@ -115,9 +149,11 @@ def with_offsets(group: GroupDetails, partitions: Iterable[PartitionLag]) -> Gro
     beyond = sum(partition.beyond_end > 0 for partition in offsets)
     deleted = sum(partition.deleted for partition in offsets)
     uncommitted = sum(partition.has_assumed_lag for partition in offsets)
+    blockers = sorted({partition.blocked_by.name for partition in offsets if partition.blocked_by})
     notes = {
         "remembers replays": group.remembers_replays,
         f"{counted(stuck, 'partition')} stuck": stuck,
+        f"blocked by {blockers[0] if len(blockers) == 1 else 'open transactions'}": blockers,
         f"no offset in {counted(uncommitted, 'partition')}": uncommitted,
         f"{deleted:,} deleted unread": deleted,
         f"{counted(beyond, 'offset')} beyond the end": beyond,
@@ -160,10 +196,12 @@ def within_topic(group: GroupDetails, topic: str) -> GroupDetails:
 
 def _with_note(partition: PartitionLag) -> PartitionLag:
     is_unusual = partition.stuck or partition.deleted or partition.beyond_end or partition.markers
-    if not (is_unusual or partition.has_assumed_lag):
+    blocker = partition.blocked_by
+    if not (is_unusual or partition.has_assumed_lag or blocker):
         return partition
     notes = {
         "stuck": partition.stuck,
+        f"blocked by {blocker and blocker.name}": blocker,
         "no offset": partition.has_assumed_lag,
         f"{partition.deleted:,} deleted unread": partition.deleted,
         f"{partition.beyond_end:,} beyond the end": partition.beyond_end,

@@ -34,10 +34,14 @@ class LogPosition(NamedTuple):
 
 
 class FirstUnread(NamedTuple):
-    """No consumer gets a record before `offset`. `timestamp_ms` is that of the record there, if known."""
+    """No consumer gets a record before `offset`. `timestamp_ms` is that of the record there, if known.
+
+    If the record `is_held`, it begins an open transaction, so `read_committed` consumers wait there.
+    """
 
     offset: int
     timestamp_ms: int | None = None
+    is_held: bool = False
 
 
 class _PartitionSearch:
@@ -146,7 +150,9 @@ class UnreadSearch:
             index = bisect_left(range(len(records)), cursor, key=records.offset)
             if index < len(records):
                 record = records[index]
-                answer = FirstUnread(record.offset, record.timestamp if record.timestamp >= 0 else None)
+                timestamp_ms = record.timestamp if record.timestamp >= 0 else None
+                is_held = record.offset == result.last_stable_offset
+                answer = FirstUnread(record.offset, timestamp_ms, is_held)
             elif decoded.next_offset >= search.end:
                 answer = FirstUnread(decoded.next_offset)
             else:

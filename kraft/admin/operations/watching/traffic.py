@@ -5,8 +5,10 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from kraft.admin.operations.groups.listing import GroupList
+from kraft.admin.operations.groups.listing import GroupDetails, GroupList
+from kraft.admin.operations.groups.rates import RateMeter
 from kraft.admin.operations.topics.listing import TopicMeasures
 from kraft.admin.operations.topics.lookup import PartitionKey, is_internal
 from kraft.client.cluster import CachedTopic
@@ -68,6 +70,7 @@ class TrafficSeries:
         self.broker_rates: dict[int, RatePoint] = {}
         self.topic_rates: dict[str, deque[RatePoint]] = {}
         self.group_lags: dict[str, deque[LagPoint]] = {}
+        self.group_meters: dict[str, RateMeter] = {}
         self.measures = TopicMeasures()
         self.measured_ms: int | None = None
         self._topic_ids: dict[str, bytes] = {}
@@ -94,6 +97,18 @@ class TrafficSeries:
             self.group_lags[group.group_id] = points
             if group.lag is not None and not group.gaps:
                 points.append(LagPoint(now_ms, group.lag))
+
+    def take_progress(self, groups: Sequence[GroupDetails], now_ms: int) -> None:
+        """Add a sample to the meter of each group. `now_ms` is monotonic."""
+        known = self.group_meters
+        self.group_meters = {group.group_id: known.get(group.group_id) or RateMeter() for group in groups}
+        for group in groups:
+            self.group_meters[group.group_id].take(group, now_ms)
+
+    def with_rates(self, group: GroupDetails) -> GroupDetails:
+        """The group with the rates of its samples."""
+        meter = self.group_meters.get(group.group_id)
+        return group if meter is None else replace(group, rates=meter.rates(group))
 
     def _add_rates(
         self, topics: Sequence[CachedTopic], measures: TopicMeasures, seconds: float, now_ms: int

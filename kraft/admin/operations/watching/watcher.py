@@ -117,7 +117,10 @@ class ClusterWatcher:
     async def describe_group(self, group_id: str) -> GroupDetails:
         """A group's present state, with its ages, and with the partitions that the samples show as stuck."""
         (group,) = await self._ages.add_to([await describe_group(self._target, group_id)])
-        return self.stalls.marked(group)
+        return self._with_history(group)
+
+    def _with_history(self, group: GroupDetails) -> GroupDetails:
+        return self.traffic.with_rates(self.stalls.marked(group))
 
     async def describe_queue(self, name: str) -> QueueDetails:
         """A queue's present state, as in `describe_group`."""
@@ -272,7 +275,8 @@ class ClusterWatcher:
         listed = await list_groups(self._target, topics=topics, starts=measures.starts)
         groups = await self._ages.add_to(listed.groups, topics)
         self.stalls.take(groups, round(now * 1000))
-        self.groups = GroupList(tuple(map(self.stalls.marked, groups)), self._hidden_groups + listed.gaps)
+        self.traffic.take_progress(groups, round(now * 1000))
+        self.groups = GroupList(tuple(map(self._with_history, groups)), self._hidden_groups + listed.gaps)
         self.traffic.take_groups(self.groups, now_ms)
         self.queues = await self._queue_reader.listed(self.groups)
         self._measured_ms = now_ms

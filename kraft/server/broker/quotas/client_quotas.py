@@ -28,7 +28,8 @@ from kraft.server.broker.network.dispatch import Dispatcher, FrameHandler, Reque
 from kraft.server.broker.network.outgoing import ResponsePart
 from kraft.server.broker.network.session import NO_FETCH_LIMIT
 from kraft.server.broker.quotas.account import QuotaAccount
-from kraft.server.broker.quotas.report import ThrottleReport, name_stored_quotas
+from kraft.server.broker.quotas.report import ThrottledClient, ThrottleReport, name_stored_quotas
+from kraft.server.security.hindered_clients import HinderedClients
 from kraft.server.stepping.turns import RequestOrigin, Turns
 from metadata.controller.commands.topic_commands import MutationQuota
 from metadata.quotas.buckets import Buckets, RateBucket, Windows, milliseconds
@@ -72,7 +73,7 @@ class ConnectionRates:
         if not milliseconds(wait) or bucket.is_unused:
             bucket.record(1, limit.rate, now)
             return True
-        self._report.note(QuotaKind.CONNECTION, limit, wait, address, now)
+        self._report.note(QuotaKind.CONNECTION, limit, wait, ThrottledClient(address, address), now)
         if len(self._delayed) < MAX_DELAYED:
             self._delayed[accepted] = asyncio.get_running_loop().call_later(wait, self._close, accepted)
         else:
@@ -92,7 +93,13 @@ class ConnectionRates:
 class ClientQuotas:
     """The quotas of one broker. `now` gives monotonic seconds."""
 
-    def __init__(self, configuration: BrokerConfiguration, turns: Turns, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        configuration: BrokerConfiguration,
+        turns: Turns,
+        hindered: HinderedClients,
+        now: Callable[[], float],
+    ) -> None:
         windows = Windows(
             configuration.number("quota.window.num"), configuration.number("quota.window.size.seconds")
         )
@@ -107,7 +114,7 @@ class ClientQuotas:
         self._produced = Buckets(RateBucket, windows)
         self._fetched = Buckets(RateBucket, windows)
         self._worked = Buckets(RateBucket, windows)
-        self.report = ThrottleReport()
+        self.report = ThrottleReport(hindered)
         self.connection_rates = ConnectionRates(windows, self.report, now)
         self.buckets = {
             QuotaKind.PRODUCE: self._produced,
@@ -290,6 +297,8 @@ class ClientQuotas:
         if added > 0 and not connection.has_left:
             account.muted_until = now + wait
             connection.mute(wait)
-            self.report.note(kind, limit, added, connection.session.peer, now)
+            session = connection.session
+            client = ThrottledClient(session.peer, session.address[0], session.principal, account.client_id)
+            self.report.note(kind, limit, added, client, now)
             if kind in self.buckets:
                 self.buckets[kind][limit.bucket].note_wait(wait)

@@ -2,11 +2,13 @@
 
 import math
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
+from kafkawire.private.clients import Hindrance
 from kraft.process.events import Events
+from kraft.server.security.hindered_clients import HinderedClients
 from metadata.image import QuotaEntity
 from metadata.quotas.buckets import milliseconds
 from metadata.quotas.rules import Limit, QuotaKind, StoredQuotas, entity_text
@@ -30,10 +32,20 @@ class Throttled(msgspec.Struct, gc=False):
     seconds: float = 0.0
 
 
+class ThrottledClient(NamedTuple):
+    """A client that waits. Only the address is known of a connection that waits to be accepted."""
+
+    peer: str
+    host: str
+    principal: str = ""
+    client_id: str | None = None
+
+
 class ThrottleReport:
     """The throttling of one broker."""
 
-    def __init__(self) -> None:
+    def __init__(self, hindered: HinderedClients) -> None:
+        self._hindered = hindered
         self.counts: dict[tuple[QuotaKind, QuotaEntity], Throttled] = {
             (kind, ()): Throttled() for kind in QuotaKind
         }
@@ -41,8 +53,21 @@ class ThrottleReport:
         self._lines = 0
         self._period_ends = -math.inf
 
-    def note(self, kind: QuotaKind, limit: Limit, seconds: float, peer: str, now: float) -> None:
+    def note(
+        self, kind: QuotaKind, limit: Limit, seconds: float, client: ThrottledClient, now: float
+    ) -> None:
         """Count one wait, and log the first wait of its bucket."""
+        setting = f"{kind.value}={_number(limit.rate)}"
+        entity = entity_text(limit.entity)
+        self._hindered.note(
+            Hindrance.QUOTA,
+            client.host,
+            principal=client.principal,
+            client_id=client.client_id,
+            subject=setting,
+            detail=entity,
+            wait=seconds,
+        )
         quota = kind, limit.entity
         has_room = quota in self.counts or len(self.counts) < MAX_COUNTED_QUOTAS + len(QuotaKind)
         counts = self.counts.setdefault(quota if has_room else (kind, ()), Throttled())
@@ -62,14 +87,15 @@ class ThrottleReport:
         _EVENTS.info(
             "client.throttled",
             client=",".join(map("=".join, zip(limit.bucket[::2], limit.bucket[1::2], strict=True))),
-            peer=peer,
-            quota=f"{kind.value}={_number(limit.rate)}",
-            entity=entity_text(limit.entity),
+            peer=client.peer,
+            quota=setting,
+            entity=entity,
             throttle_ms=milliseconds(seconds),
         )
 
     def forget_removed(self, stored: StoredQuotas) -> None:
-        """Make room for the counts of new quotas."""
+        """Make room for the counts of new quotas, and forget whom the former quotas have held back."""
+        self._hindered.forget(Hindrance.QUOTA)
         for kind, entity in tuple(self.counts):
             if entity and kind.value not in stored.get(entity, ()):
                 del self.counts[kind, entity]

@@ -2,7 +2,7 @@
 
 /** @import { Content } from "../core/dom.js" */
 /** @import { Column } from "./table.js" */
-import { count, duration } from "../core/format.js";
+import { count, duration, UNKNOWN } from "../core/format.js";
 import { badge } from "./page.js";
 import { numbers } from "./table.js";
 
@@ -31,6 +31,17 @@ export function lagColumns(barAmong) {
     numbers("Lag", (row) => row.lag, { text: lagText, barAmong }),
     numbers("Behind", (row) => row.lag_ms, { text: behindText }),
   ];
+}
+
+/**
+ * What the rates mean for the lag.
+ * @param {Api.GroupRates | null} rates
+ */
+export function outlookText(rates) {
+  if (!rates) return UNKNOWN;
+  if (rates.is_falling_behind) return "Falling behind";
+  if (rates.catch_up_ms === null) return "Not catching up";
+  return rates.catch_up_ms ? `Catches up in ${duration(rates.catch_up_ms)}` : "Keeps up";
 }
 
 /** @param {Trouble} row */

@@ -21,7 +21,12 @@ from kafkawire.private.backups import (
     CreateBackup,
 )
 from kafkawire.private.call import Nothing
-from kafkawire.private.clients import LIST_UNSUPPORTED_CLIENTS, UnsupportedClient
+from kafkawire.private.clients import (
+    LIST_HINDERED_CLIENTS,
+    LIST_UNSUPPORTED_CLIENTS,
+    HinderedClient,
+    UnsupportedClient,
+)
 from kafkawire.private.disks import (
     DESCRIBE_DAMAGE,
     DESCRIBE_SPACE,
@@ -56,12 +61,17 @@ async def _list_unsupported_clients(context: BrokerContext, _: Nothing) -> list[
     return context.unsupported_clients.recent()
 
 
+async def _list_hindered_clients(context: BrokerContext, _: Nothing) -> list[HinderedClient]:
+    return context.rights.control.hindered.recent()
+
+
 async def _describe_load(context: BrokerContext, _: Nothing) -> BrokerLoad:
     return context.load.describe(context.clock.monotonic())
 
 
 _OWN_CALLS: Final[Mapping[str, Callable[[BrokerContext, Any], Awaitable[object]]]] = {
     LIST_UNSUPPORTED_CLIENTS.name: _list_unsupported_clients,
+    LIST_HINDERED_CLIENTS.name: _list_hindered_clients,
     DESCRIBE_LOAD.name: _describe_load,
     DESCRIBE_SPACE.name: describe_space,
     LIST_STRAYS.name: list_strays,

@@ -1,5 +1,6 @@
 """Appends one produced batch to its partition, and builds the partition's result."""
 
+import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
@@ -10,6 +11,7 @@ from kafkawire.codec.primitives import TopicRef
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.kernels.validate import MAX_RECORD_ERRORS
+from kafkawire.private.clients import Hindrance
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, knows_zstd
 from kafkawire.records import BATCH_OVERHEAD
 from kafkawire.versions.transactions import abortable_produce
@@ -343,12 +345,25 @@ class BatchAppender:
     ) -> ProduceResult:
         self._traffic[part.topic].refused(error.code, len(part.records or b""))
         self._refused.note(part, error.code, self._context.clock.monotonic())
+        if error.code is ErrorCode.NOT_ENOUGH_REPLICAS and not error.message:  # other causes borrow the code
+            self._note_too_few_replicas(request, part)
         result = self.failed(part.topic, part.partition, error.code, error.message)
         if not isinstance(error, InvalidRecordsError):
             return result
         sampling.note_invalid(request.connection.session)
         share = max(1, MAX_RECORD_ERRORS // len(produce.partitions))
         return result._replace(record_errors=error.record_errors[:share])
+
+    def _note_too_few_replicas(self, request: Request, part: ProducePartition) -> None:
+        session = request.connection.session
+        with contextlib.suppress(KafkaError):  # the replica has left meanwhile
+            self._context.rights.control.hindered.note(
+                Hindrance.REPLICAS,
+                session.address[0],
+                principal=session.principal,
+                client_id=request.header.client_id,
+                subject=self._replicas.find(part.topic, part.partition).topic,
+            )
 
     def failed(self, topic: TopicRef, partition: int, code: ErrorCode, message: str | None) -> ProduceResult:
         """The result of a refused batch. Names the current leader if the client asked the wrong broker."""

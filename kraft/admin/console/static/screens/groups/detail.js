@@ -11,7 +11,7 @@ import { isWritable } from "../../parts/change.js";
 import { chart, rangeChoice } from "../../parts/chart.js";
 import { button } from "../../parts/controls.js";
 import { brokerLink, groupState, topicLink } from "../../parts/kafka.js";
-import { behindText, isTroubled, lagColumns, lagText, troubleBadges } from "../../parts/lag.js";
+import { behindText, isTroubled, lagColumns, lagText, outlookText, troubleBadges } from "../../parts/lag.js";
 import { empty, figures, firstOf, heading, muted, notice, panel } from "../../parts/page.js";
 import { gapNotice, loaded } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
@@ -64,6 +64,8 @@ export function groupDetail(id) {
       figures(
         ["Lag", lagText(group)],
         ["Behind", behindText(group), group.stuck > 0 && "bad"],
+        ["In", rate(group.rates?.records_in ?? null)],
+        ["Out", rate(group.rates?.records_out ?? null)],
         ["Members", group.members.length],
         ["Partitions", count(group.offsets.length)],
         ["Type", group.type === "share" ? h("a", { href: queueHref(id) }, "share") : group.type],
@@ -72,7 +74,7 @@ export function groupDetail(id) {
       ),
       panel(
         "Lag over time",
-        h("div.actions", {}, muted(outlook(history)), rangeChoice(times)),
+        h("div.actions", {}, muted(group.rates ? outlookText(group.rates) : ""), rangeChoice(times)),
         chart("Lag", lagPoints(history, group, times), compact, times),
       ),
       h("div.columns", {}, offsetsPanel(group), membersPanel(group.members)),

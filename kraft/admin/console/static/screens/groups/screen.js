@@ -8,7 +8,7 @@ import { groupList } from "../../core/sources.js";
 import { sparkline } from "../../parts/chart.js";
 import { filterBox, filtered, toggle } from "../../parts/filters.js";
 import { groupLink, groupState, topicLink } from "../../parts/kafka.js";
-import { isTroubled, lagColumns, troubleBadges } from "../../parts/lag.js";
+import { isTroubled, lagColumns, outlookText, troubleBadges } from "../../parts/lag.js";
 import { empty, firstOf, heading } from "../../parts/page.js";
 import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
@@ -69,6 +69,7 @@ function columns(rows) {
     },
     numbers("Members", (row) => row.members, { minor: true }),
     ...lagColumns(rows),
+    { title: "Outlook", minor: true, value: (row) => outlookText(row.rates) },
     { title: "Trend", class: "trend", minor: true, cell: (row) => sparkline(row.trend) },
   ];
 }
