@@ -17,7 +17,7 @@ class Reading:
 
 
 async def serve(servers: str) -> None:
-    async with kraft.connect(servers) as k:
+    async with kraft.connect(servers, client_id="alerts") as k:
         readings = k.topic("readings", value=Reading)
         alerts = k.topic("alerts", value=str)
         await readings.create(exist_ok=True)

@@ -17,7 +17,7 @@ class Price:
 
 def load(servers: str, lines: Iterable[str]) -> int:
     """Send each row to a compacted topic, and return the number of rows."""
-    with kraft.sync.connect(servers) as k:
+    with kraft.sync.connect(servers, client_id="import-prices") as k:
         prices = k.topic("prices", key=str, value=Price)
         prices.create(config={"cleanup.policy": "compact"}, exist_ok=True)
         rows = (Price(row["product"], int(row["cents"])) for row in csv.DictReader(lines))

@@ -11,7 +11,7 @@ from django.urls import path
 
 import kraft
 
-k = kraft.sync.connect(os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True)
+k = kraft.sync.connect(os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True, client_id="signups")
 signups = k.topic("signups", value=str)
 visits = k.topic("visits", value=str)
 

@@ -22,7 +22,7 @@ class Invoice:
 
 
 async def serve(servers: str) -> None:
-    async with kraft.connect(servers) as k:
+    async with kraft.connect(servers, client_id="billing") as k:
         orders = k.topic("orders", value=Order)
         invoices = k.topic("invoices", value=Invoice)
         await orders.create(exist_ok=True)

@@ -17,7 +17,9 @@ class Order(BaseModel):
     cents: int
 
 
-k = kraft.connect(os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True, close_timeout_ms=5000)
+k = kraft.connect(
+    os.environ.get("BOOTSTRAP_SERVERS", "localhost:9092"), lazy=True, client_id="shop", close_timeout_ms=5000
+)
 orders = k.topic("orders", value=Order, key=str)
 receipts = k.topic("receipts", value=str)
 SEND_TIMEOUT = float(os.environ.get("SEND_TIMEOUT", "10"))

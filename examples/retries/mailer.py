@@ -17,7 +17,7 @@ class Mail:
 
 async def serve(servers: str, deliver: Callable[[Mail], Awaitable[None]]) -> None:
     """Deliver up to ten mails at once. Mails with the same key keep their order."""
-    async with kraft.connect(servers) as k:
+    async with kraft.connect(servers, client_id="mailer") as k:
         mail = k.topic("mail", value=Mail)
         await mail.create(exist_ok=True)
         await k.topic("mail.failed").create(exist_ok=True)

@@ -27,7 +27,7 @@ async def resize(task: kraft.Task[kraft.PlainKey, Picture]) -> None:
 
 async def serve(servers: str, *, until_end: bool = False) -> None:
     """Resize up to 50 pictures at once. Failed pictures end in the topic `dlq.thumbnails`."""
-    async with kraft.connect(servers) as k:
+    async with kraft.connect(servers, client_id="thumbnails") as k:
         pictures = k.topic("pictures", value=Picture)
         await pictures.create(exist_ok=True)
         async with pictures.queue("thumbnails", attempts=3) as queue:

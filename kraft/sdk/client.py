@@ -194,6 +194,17 @@ class AsyncClient:
         self.runtime.check()
         await self.runtime.sender.flush(timeout)
 
+    def exit_on_sigterm(self) -> None:
+        """Let SIGTERM end the program cleanly. Call this on the main thread.
+
+        This client's readers, processors and queues finish their current records. The calling task is then
+        cancelled, so the `with` blocks commit, leave their groups and flush. The program exits with status
+        143. The code behind a loop or a `handle` call does not run.
+        """
+        from kraft.sdk.exiting import exit_on_sigterm
+
+        exit_on_sigterm(self.runtime)
+
     async def close(self) -> None:
         """Close readers, abort open transactions, flush, and disconnect. Closing twice does nothing.
 

@@ -1,8 +1,8 @@
 """Bounds the time for which a closing reader, or a clean-up, waits for its brokers."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 
 from kafkawire.errors import ErrorCode
 from kraft.client.errors import OutcomeUnknownError
@@ -10,6 +10,8 @@ from kraft.sdk.settings import ClientSettings
 
 _LONGEST_DEFAULT_MS = 15_000
 """With the default of `drain_timeout_ms`, a reader then closes within the 30 s that Kubernetes allows."""
+
+_DRAIN_INTERVAL = 0.02
 
 _LAST_CHANCE = 1.0
 """Seconds that each further step gets after the time is over, since the brokers may have returned."""
@@ -24,6 +26,14 @@ def close_timeout(settings: ClientSettings) -> float:
 def cleanup_timeout(settings: ClientSettings) -> float:
     """The seconds of `cleanup_timeout_ms`, for which one clean-up may delay an exception or other work."""
     return settings.get("cleanup_timeout_ms", 5000) / 1000
+
+
+async def drain(is_in_use: Callable[[], bool], timeout: float) -> None:
+    """Wait until no task or thread has a record in its hand, for at most `timeout` seconds."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout):
+            while is_in_use():  # noqa: ASYNC110 - the end of a thread cannot be awaited
+                await asyncio.sleep(_DRAIN_INTERVAL)
 
 
 class CloseLimit:

@@ -4,11 +4,12 @@ import asyncio
 import itertools
 import time
 from _thread import RLock
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Hashable, Mapping
+from concurrent.futures import Future
 from contextlib import AsyncExitStack, suppress
 from functools import cached_property, lru_cache, partial
 from threading import get_ident
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Protocol, cast
 from weakref import WeakSet
 
 from kraft.client.cluster import ClusterClient
@@ -57,6 +58,17 @@ def _telemetry(settings: ClientSettings, cluster: ClusterClient) -> ClientTeleme
     return ClientTelemetry(providers, cluster, settings["bootstrap_servers"])
 
 
+SIGTERM_STATUS = 143
+"""The status that a shell gives a process which SIGTERM has ended."""
+
+
+class WindsDown(Protocol):
+    """A reader, a processor or a queue."""
+
+    async def _wind_down(self) -> None:
+        """Return when the records in progress are finished, or after `drain_timeout_ms`."""
+
+
 class ClientRuntime:
     """Everything that the topics, readers and transactions of one client share.
 
@@ -94,6 +106,9 @@ class ClientRuntime:
         self._closing = asyncio.Lock()
         self._closers: list[Closer] = []
         self._early_closers: list[Closer] = []
+        self.consumers: WeakSet[WindsDown] = WeakSet()
+        self.exit_hold: asyncio.Event | None = None
+        """Exists once the program is about to exit, and is set when the held calls shall end."""
         self._guard: AsyncGenerator[None] | None = None
         self._newest = [self] if lazy else []
         """One item, which all runtimes of a lazy client share."""
@@ -226,6 +241,30 @@ class ClientRuntime:
         if self._loop is not None and self._thread is not None:
             with suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(callback)
+
+    def submit(self, work: Callable[[ClientRuntime], Coroutine[object, object, None]]) -> Future[None] | None:
+        """Start `work` on the event loop from any thread. None if the client is not open."""
+        if self._loop is None or self._thread is None or self._loop.is_closed():
+            return None
+        return asyncio.run_coroutine_threadsafe(work(self), self._loop)
+
+    async def wind_down(self) -> None:
+        """Hold the consumers, and wait until they have finished their records. See `exiting`."""
+        self.exit_hold = asyncio.Event()
+        await asyncio.gather(*(consumer._wind_down() for consumer in self.consumers), return_exceptions=True)
+        async with self._closing:  # an exit must not interrupt a flush
+            pass
+
+    async def hold_if_exiting(self) -> None:
+        """Never return in a program that is about to exit."""
+        if self.exit_hold is not None:
+            await self.exit_hold.wait()
+            raise asyncio.CancelledError
+
+    def release_held(self) -> None:
+        """End the calls that `hold_if_exiting` holds. Any thread or signal handler may call this."""
+        if self.exit_hold is not None:
+            self.call_soon(self.exit_hold.set)
 
     def on_close(self, closer: Closer, *, early: bool = False) -> None:
         """Await `closer` when the client closes, newest first. The client still works meanwhile.

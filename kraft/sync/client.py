@@ -155,6 +155,10 @@ class SyncClient:
         """Wait for all records that are queued at this moment. Raises the error of a failed `send_soon`."""
         self._loop.call(self._client.flush, timeout)
 
+    def exit_on_sigterm(self) -> None:
+        """Let SIGTERM end the program after its current records. Call this on the main thread."""
+        self._client.exit_on_sigterm()
+
     def close(self) -> None:
         """Close readers, abort open transactions, flush, and disconnect. Closing twice does nothing."""
         self._close(failing=False)

@@ -20,7 +20,7 @@ from typing import Any
 
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, UsageError
 from kraft.sdk.reading.holders import WAITING_THREAD
-from kraft.sdk.runtime import RENEWING, ClientRuntime
+from kraft.sdk.runtime import RENEWING, SIGTERM_STATUS, ClientRuntime
 from kraft.sdk.workers import BlockingJob, JobInterruptedError
 from kraft.sync.threads import ClientThreads, Inbox, is_under_gevent, refuse_eventlet
 
@@ -57,6 +57,12 @@ class _Call[T]:
             task.exception()  # avoids asyncio's warning if the caller was interrupted
         self.has_ended = True
         self.inbox.put(None)
+
+    def result(self) -> T:
+        """The result of the call that has ended. Raises ClientClosedError if the client has ended it."""
+        if self.task is None or not self.task.done() or self.task.cancelled():
+            raise ClientClosedError(CLOSED)
+        return self.task.result()
 
     def wait(self) -> None:
         while not (self.has_ended and self.inbox.empty()):
@@ -162,9 +168,15 @@ class LoopThread:
             call.has_ended = True
             self._calls.discard(call)
             call.inbox.put(None)  # this call may have taken the outer call's wake-up
-        if call.task is None or not call.task.done() or call.task.cancelled():
-            raise ClientClosedError(CLOSED)
-        return call.task.result()
+        try:
+            return call.result()
+        except ClientClosedError:
+            if (
+                self.runtime.exit_hold is not None
+                and threading.current_thread() is not threading.main_thread()
+            ):
+                raise SystemExit(SIGTERM_STATUS) from None  # ends the thread without a traceback
+            raise
 
     def apply[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a plain function on the loop."""

@@ -1,8 +1,10 @@
 """The signals that stop a node, a development cluster or a command."""
 
+import _thread
 import os
 import signal
 import sys
+import threading
 
 
 def stop_signals() -> list[signal.Signals]:
@@ -34,3 +36,11 @@ def exit_on_sigterm_as_pid_1() -> None:
     """Let SIGTERM end a container's first process, with the status that a shell gives any other process."""
     if os.getpid() == 1:
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
+
+def interrupt_main_thread(number: signal.Signals) -> None:
+    """Run a signal's handler in the main thread, even while that thread waits for a lock or a socket."""
+    if sys.platform == "win32":
+        _thread.interrupt_main(number)
+    else:
+        signal.pthread_kill(threading.main_thread().ident or 0, number)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Self
 
 from kafkawire.errors import KafkaError
+from kraft.sdk.closing import drain
 from kraft.sdk.errors import BufferFullError, UsageError
 from kraft.sdk.flows.durations import Duration
 from kraft.sdk.flows.failure_policy import FailurePolicy
@@ -160,6 +161,7 @@ class AsyncProcessor[K, V]:
         self._is_stopped = False
         self._is_bare = False
         self._endings = LoopEndings(self._hand_of, self._fail)
+        self._runtime.consumers.add(self)
         self._block = BlockStart()
 
     async def __aenter__(self) -> Self:
@@ -234,6 +236,7 @@ class AsyncProcessor[K, V]:
         self._flow = handling
         self._needs_handler = True
         await handling.run(until_end=self._until_end)
+        await self._runtime.hold_if_exiting()
 
     def handle_in_background(
         self,
@@ -260,6 +263,12 @@ class AsyncProcessor[K, V]:
     async def _end_handling(self) -> None:
         if isinstance(self._flow, _TransactionHandling):
             await self._flow.stop()
+
+    async def _wind_down(self) -> None:
+        await self._end_handling()
+        await drain(
+            lambda: self._current is not None and not self._current._has_ended, self._feed.drain_timeout
+        )
 
     def _check_unused(self) -> None:
         if self._current is not None or self._is_bare or isinstance(self._flow, _TransactionHandling):
@@ -322,8 +331,11 @@ class AsyncProcessor[K, V]:
         if self._needs_handler:
             self._check_looping()
         self._pass_record(caller)
-        record = flow.take() if time.monotonic() < self._feed.turn_ends else None
+        runtime = self._runtime
+        has_turn = time.monotonic() < self._feed.turn_ends and runtime.exit_hold is None
+        record = flow.take() if has_turn else None
         while record is None and not self._is_stopped and await flow.fill():
+            await runtime.hold_if_exiting()
             record = flow.take()
         if record is None or self._is_stopped:
             raise StopAsyncIteration

@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any, Self
 
+from kraft.sdk.closing import drain
 from kraft.sdk.errors import CLOSED, ClientClosedError, CommitFailedError, UsageError
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.queues.feed import TaskFeed
@@ -36,6 +37,7 @@ class AsyncQueue[K, V]:
         self._until_end = options.get("until_end", False)
         self._handling: TaskHandling[K, V] | None = None
         self._holders: dict[QueueTask[K, V], RecordHolder] = {}
+        self.runtime.consumers.add(self)
 
     def __repr__(self) -> str:
         return f"<Queue {self.name} of {', '.join(self._feed.topic_names)}>"
@@ -105,6 +107,12 @@ class AsyncQueue[K, V]:
         holders = (holder for task, holder in self._holders.items() if task.outcome is None)
         return any(holder is not caller and is_running(holder) for holder in holders)
 
+    async def _wind_down(self) -> None:
+        if self._handling is not None:
+            await self.close()
+        else:
+            await drain(lambda: any(task.outcome is None for task in self._holders), self._feed.drain_timeout)
+
     async def _close_with_client(self) -> None:
         if not self._feed.is_stopping:
             self._feed.fail(ClientClosedError(CLOSED))
@@ -130,6 +138,7 @@ class AsyncQueue[K, V]:
         self._check_taking()
         self._handling = TaskHandling(self._feed, handler, concurrency, limit)
         await self._handling.run(until_end=switch_from_text("until_end", until_end) and not self._until_end)
+        await self.runtime.hold_if_exiting()
 
     def handle_in_background(
         self,
@@ -180,6 +189,7 @@ class AsyncQueue[K, V]:
 
     async def _poll(self, caller: RecordHolder, max_wait: float | None, most: int) -> list[QueueTask[K, V]]:
         self._check_taking()
+        await self.runtime.hold_if_exiting()
         feed = self._feed
         tasks = []
         feed.want(most)
@@ -189,6 +199,7 @@ class AsyncQueue[K, V]:
                     tasks = await feed.take(most)
         finally:
             feed.want(-most)
+        await self.runtime.hold_if_exiting()
         if feed.failure is not None and not tasks:
             raise feed.failure
         if len(self._holders) > 2 * feed.member.unsettled:

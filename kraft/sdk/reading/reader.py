@@ -11,6 +11,7 @@ from typing import Any, Literal, Self
 
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.sdk.closing import drain
 from kraft.sdk.errors import UnreachableError, UsageError, explained
 from kraft.sdk.flows.batch_handling import BatchHandling
 from kraft.sdk.flows.durations import Duration
@@ -74,6 +75,7 @@ class TopicReader[K, V]:
         self._closing: asyncio.Task[None] | None = None
         self._has_block = True
         self._block = BlockStart()
+        runtime.consumers.add(self)
 
     async def __aenter__(self) -> Self:
         await self._feed.open()
@@ -145,6 +147,12 @@ class TopicReader[K, V]:
                     await asyncio.wait([self._closing], timeout=feed.drain_timeout)
                 if self._closing.done() and not self._closing.cancelled():
                     self._closing.result()
+
+    async def _wind_down(self) -> None:
+        if self._handling is not None:
+            await self._handling.stop()
+        else:
+            await drain(lambda: self._handout.is_in_use, self._feed.drain_timeout)
 
     @property
     def _awaits_block(self) -> bool:
@@ -282,9 +290,7 @@ class TopicReader[K, V]:
         limit = checked_timeout(handler, concurrency, timeout)
         self._give_up_iterating()
         self._handling = KeyedHandling(self.runtime, self._feed, self._policy, handler, concurrency, limit)
-        await self._handling.run(
-            until_end=switch_from_text("until_end", until_end) or self._until_end is not None
-        )
+        await self._run(self._handling, until_end=until_end)
 
     async def handle_batches(
         self,
@@ -312,9 +318,11 @@ class TopicReader[K, V]:
             timeout=limit,
             max_records=most,
         )
-        await self._handling.run(
-            until_end=switch_from_text("until_end", until_end) or self._until_end is not None
-        )
+        await self._run(self._handling, until_end=until_end)
+
+    async def _run(self, handling: KeyedHandling[K, V], *, until_end: bool) -> None:
+        await handling.run(until_end=switch_from_text("until_end", until_end) or self._until_end is not None)
+        await self.runtime.hold_if_exiting()
 
     def traced(
         self, records: ConsumerRecord[K, V] | Sequence[ConsumerRecord[K, V]]
@@ -390,6 +398,8 @@ class TopicReader[K, V]:
         self._finish(caller)
         deadline = clock() + max_wait
         while await (self._until_end or self._feed).fill(deadline - clock(), most):
+            if self.runtime.exit_hold is not None:
+                await self.runtime.hold_if_exiting()
             if most and (handout.ready or handout.waiting):
                 return True
             if clock() >= deadline:
