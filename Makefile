@@ -86,6 +86,11 @@ $(VENV)/duckdb-reader: $(RUNTIME)
 	$(PIP) --upgrade --target $@ $(foreach name,avro httpfs iceberg,duckdb-extension-$(name)==2.0.0)
 	touch $@
 
+# Quix Streams needs its own version of confluent-kafka.
+$(VENV)/quixstreams: $(RUNTIME)
+	$(PIP) --upgrade --target $@ 'quixstreams>=3,<4'
+	touch $@
+
 # A collection compiles the tests and what they import. Otherwise each worker would compile the same modules.
 # The run itself reports an error of the collection.
 $(addprefix $(VENV)/.compiled-,test test-full): $(VENV)/.compiled-%: $(WITH)%
@@ -154,7 +159,7 @@ test-full: $(VENV)/.compiled-test-full $(VENV)/kafka-python-2 bytecode
 	$(PYTEST) --target=test-full -n $(BUSY_WORKERS) $(ARGS)
 
 # The long tests, and the properties of `make test` again, with random examples and in a random order.
-test-long: $(WITH)test-long $(WITH)kerberos $(VENV)/duckdb-reader bytecode
+test-long: $(WITH)test-long $(WITH)kerberos $(VENV)/duckdb-reader $(VENV)/quixstreams bytecode
 	HYPOTHESIS_PROFILE=$(or $(HYPOTHESIS_PROFILE),random) $(BIN)/python -m pytest --durations=30 \
 		--target=test-long -n auto -o faulthandler_timeout=3000 $(ARGS)
 	$(if $(ARGS),,$(MAKE) test-properties)

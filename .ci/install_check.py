@@ -9,11 +9,12 @@ a C compiler, MIT Kerberos with its headers and its KDC, a package index, and fr
 
 import argparse
 import os
+import re
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import tomllib
-import venv
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[1]
@@ -26,8 +27,8 @@ ASK_KERNELS = "from kafkawire.kernels import IS_COMPILED; print(IS_COMPILED)"
 class Environment:
     """A new virtual environment, whose commands run in its own folder and import nothing of the checkout."""
 
-    def __init__(self, folder: Path) -> None:
-        venv.create(folder, with_pip=True, symlinks=True)
+    def __init__(self, folder: Path, python: str = sys.executable) -> None:
+        subprocess.run([python, "-m", "venv", folder], check=True)
         self._folder = folder
         self._variables = {
             name: text for name, text in os.environ.items() if not name.startswith(OWN_SETTINGS)
@@ -109,6 +110,20 @@ def try_git(files: Path, work: Path) -> None:
     user.use("iceberg")
 
 
+def try_other_pythons(files: Path, work: Path) -> None:
+    """Every extra installs on each other Python that the package names. `sql` works without `iceberg`."""
+    (sdist,) = files.glob("*.tar.gz")
+    extras = PROJECT["optional-dependencies"]
+    named = re.findall(r"Python :: (3\.\d+)", "\n".join(PROJECT["classifiers"]))
+    for version in sorted(set(named) - {sysconfig.get_python_version()}):
+        python = subprocess.check_output([CHECKOUT / ".ci/find-python", version], encoding="utf-8").strip()
+        user = Environment(work / f"python-{version}", python)
+        user.install(f"{sdist}[sql]", has_kernels=True)
+        user.use("sql")
+        user.install(f"{sdist}[{','.join(extras)}]", has_kernels=True)
+        user.use(*extras)
+
+
 def try_sdist_without_mypyc(files: Path, work: Path) -> None:
     """A constraint excludes the compiler of the kernels, and the sdist installs all the same."""
     user = Environment(work / "sdist")
@@ -127,7 +142,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="kraft-install-") as folder:
         work = Path(folder)
         files = given.resolve() if given else build(work)
-        for attempt in (try_wheel, try_git, try_sdist_without_mypyc):
+        for attempt in (try_wheel, try_git, try_other_pythons, try_sdist_without_mypyc):
             attempt(files, work)
 
 

@@ -97,6 +97,13 @@ def try_arrow() -> None:
         expect(orders.to_arrow()["cents"].to_pylist(), [450])
 
 
+def try_sql() -> None:
+    output_of("kraft", "topics", "create", "sql")
+    output_of("kraft", "produce", "sql", '{"cents": 450}', '{"cents": 120}')
+    printed = output_of("kraft", "sql", 'select sum(cents)::int as cents from "sql"', "--output", "json")
+    expect(json.loads(printed), [{"cents": 570}])
+
+
 def try_iceberg() -> None:
     """An upsert table gets a commit with rows, and a commit that only deletes. No query may warn."""
     bucket = Path("bucket").resolve()
@@ -226,7 +233,8 @@ JOBS: dict[str, list[Callable[[], None]]] = {
     "kerberos": [try_kerberos],
     "otel": [try_otel],
     "arrow": [try_arrow],
-    "iceberg": [try_iceberg],
+    "sql": [try_sql],
+    "iceberg": [try_sql, try_iceberg],
     "celery": [try_celery],
     "django": [try_django],
     "pkcs12": [],

@@ -8,7 +8,7 @@ import msgspec
 from kafkawire.access.acls import AclOperation
 from kafkawire.private.call import Nothing, PrivateCall
 
-NO_EXTRA: Final = "Iceberg tables and SQL need the extra `iceberg`"
+NO_EXTRA: Final = "Iceberg tables need the extra `iceberg`"
 FOR_OTHER_ENGINES: Final = "outside `kraft sql`, "
 """The start of those lines in a table's `warnings` that only describe its columns."""
 TABLES_FOLDER: Final = "iceberg"

@@ -6,7 +6,8 @@
     origins     the field of the records that each column stores
     leftovers   the values that fit no column, as JSON
     arrow_types Iceberg's types in Arrow
-    table       one version of a table, and the files that make up a version
+    table       one version of a table, and its progress in the topic
+    versions    reads and writes the metadata files and manifests of a version
     data_files  writes and reads Parquet files: appends, removals and merges
     fitting     fits rows into a draft's columns, and changes the types of stored columns
     draft       the next version

@@ -10,7 +10,8 @@ from typing import Final
 from kafkawire.private.iceberg import METADATA_SUFFIX, location_of
 from kraft.iceberg.data_files import DataFiles
 from kraft.iceberg.files import MissingFileError, OwnedFiles, read_whole
-from kraft.iceberg.table import Table, file_with, load_table, new_table, write_version
+from kraft.iceberg.table import Table, new_table
+from kraft.iceberg.versions import file_with, load_table, write_version
 
 _SUBSTITUTES: Final = 3
 """The newest versions that are tried. The very newest may be a failed commit, which lacks files."""

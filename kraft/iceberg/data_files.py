@@ -7,15 +7,23 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
-from pyiceberg.typedef import Record
 
 from kafkawire.private.iceberg import location_of
 from kraft.iceberg.arrow_types import as_batch, field_id, with_id
 from kraft.iceberg.columns import Columns
 from kraft.iceberg.files import Files, MissingFileError, RangeFile, read_whole, store_new
 from kraft.iceberg.statistics import Statistics, count_nans, statistics_of
-from kraft.iceberg.table import PATH_ID, POSITION_ID, Change, Progress, Table, deleted_from
+from kraft.iceberg.table import (
+    PATH_ID,
+    POSITION_ID,
+    Change,
+    FileContent,
+    FileDescription,
+    Progress,
+    Table,
+    WrittenFile,
+    deleted_from,
+)
 from kraft.sdk.arrow.raw_columns import row_numbers
 
 ROW_GROUP_BYTES: Final = 16 << 20
@@ -80,11 +88,11 @@ class DataFiles:
     def __init__(self, files: Files, base: Table, *, is_temporary: bool = False) -> None:
         self._encoding = _FAST if is_temporary else _COMPACT
         self.base = base
-        self.data: dict[str, DataFile] = {}
-        self.deletes: dict[str, DataFile] = {}
+        self.data: dict[str, FileDescription] = {}
+        self.deletes: dict[str, FileDescription] = {}
         self._files = files
         for entry in base.entries():
-            if (file := entry.data_file).content == DataFileContent.DATA:
+            if (file := entry.data_file).content == FileContent.DATA:
                 self.data[file.file_path] = file
             else:
                 self.deletes[deleted_from(file)] = file
@@ -97,7 +105,7 @@ class DataFiles:
         removed = frozenset(before - live.keys())
         return Change(columns, progress, added, removed, is_merge)
 
-    def bounds(self, file: DataFile, column: pa.Field) -> tuple[int, int] | None:
+    def bounds(self, file: FileDescription, column: pa.Field) -> tuple[int, int] | None:
         """The least and the greatest value of `_offset` or `_timestamp`, or None if all are null."""
         number = field_id(column)
         if number not in file.lower_bounds:
@@ -129,7 +137,7 @@ class DataFiles:
             statistics = statistics_of(pq.read_metadata(pa.BufferReader(data)), _DELETES, {})
             statistics["lower_bounds"][PATH_ID] = path.encode()
             statistics["upper_bounds"][PATH_ID] = path.encode()
-            self.deletes[path] = self._store(data, DataFileContent.POSITION_DELETES, len(rows), statistics)
+            self.deletes[path] = self._store(data, FileContent.POSITION_DELETES, len(rows), statistics)
 
     def rewrite(self, paths: Sequence[str], columns: Columns) -> None:
         """Replace data files by one file without their deleted rows."""
@@ -196,19 +204,17 @@ class DataFiles:
         data, statistics = new.finish()
         if not new.rows:
             return None
-        file = self._store(data, DataFileContent.DATA, new.rows, statistics)
+        file = self._store(data, FileContent.DATA, new.rows, statistics)
         self.data[file.file_path] = file
         return file.file_path
 
     def _store(
-        self, data: pa.Buffer, content: DataFileContent, count: int, statistics: Statistics
-    ) -> DataFile:
+        self, data: pa.Buffer, content: FileContent, count: int, statistics: Statistics
+    ) -> FileDescription:
         name = store_new(self._files, self.base.version + 1, "parquet", data.to_pybytes())
-        return DataFile.from_args(
+        return WrittenFile(
             content=content,
             file_path=f"{location_of(self.base.folder)}/{name}",
-            file_format=FileFormat.PARQUET,
-            partition=Record(),
             record_count=count,
             file_size_in_bytes=len(data),
             **statistics,

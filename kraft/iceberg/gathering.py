@@ -8,6 +8,7 @@ import asyncio
 import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ import fsspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.iceberg import (
     MAX_READ_BYTES,
+    NO_EXTRA,
     OPEN_TABLE,
     READ_TABLE_FILE,
     READ_VERIFIED_FILE,
@@ -28,9 +30,10 @@ from kraft.iceberg.defaults import take_latest_defaults
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError, RangeFile, size_of
 from kraft.iceberg.reading import TableError, TopicReader, ask
-from kraft.iceberg.table import load_table, new_table
+from kraft.iceberg.table import Table, new_table
 from kraft.sdk.schemas.api import RegistryApi
 from kraft.sdk.schemas.errors import RegistryError
+from kraft.system.extras import how_to_get
 
 _SCHEME: Final = "kraft"
 _UNKNOWN_CALL: Final = (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
@@ -109,6 +112,15 @@ class TableFileSystem(fsspec.AbstractFileSystem):  # type: ignore[misc]
         return RangeFile(self.folders[folder], name)
 
 
+def _load_table(topic: str, files: _OverlaidFiles, opened: OpenedTable) -> Table:
+    """The table may have rows that its topic has deleted, so a query cannot do without it."""
+    if find_spec("pyiceberg") is None:
+        raise TableError(f"{topic} has an Iceberg table. {NO_EXTRA}: {how_to_get('iceberg')}")
+    from kraft.iceberg.versions import load_table
+
+    return load_table(files, opened.folder, opened.metadata)
+
+
 class TopicRows:
     """The rows of one topic. The methods raise TableError, MissingFileError and KafkaError."""
 
@@ -132,7 +144,7 @@ class TopicRows:
         files = _OverlaidFiles(cluster, topic.name, scratch)
         table = new_table(topic.topic_id.hex())
         if opened.metadata:
-            table = await asyncio.to_thread(load_table, files, opened.folder, opened.metadata)
+            table = await asyncio.to_thread(_load_table, topic.name, files, opened)
         return cls(topic.name, opened, files, Draft(files, table, is_temporary=True))
 
     async def read(self, reader: TopicReader, ends: Mapping[int, int]) -> None:

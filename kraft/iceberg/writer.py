@@ -15,7 +15,8 @@ from kraft.iceberg import upkeep
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError, OwnedFiles, read_whole, size_of
 from kraft.iceberg.reading import TableError, TopicReader
-from kraft.iceberg.table import Change, Table, write_version
+from kraft.iceberg.table import Change, Table
+from kraft.iceberg.versions import write_version
 
 ROUND_BYTES: Final = 64 << 20
 """Bytes of rows after which a round commits."""

@@ -23,10 +23,11 @@ from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TopicReader
 from kraft.iceberg.rows import RowDecoder
-from kraft.iceberg.table import Position, new_table, write_version
+from kraft.iceberg.table import Position, new_table
 from kraft.iceberg.upserts import source, versions
 from kraft.iceberg.upserts.source import WARNINGS, Doubt
 from kraft.iceberg.upserts.unchanged import PLACEHOLDER
+from kraft.iceberg.versions import write_version
 from kraft.sdk.schemas.api import RegistryApi
 from tests.iceberg.queries import QueriedTopic
 from tests.iceberg.test_upkeep import MemoryFiles

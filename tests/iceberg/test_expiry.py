@@ -13,7 +13,8 @@ from kafkawire.private.restore_points import KEEP_POINT, RELEASE_POINT, KeepPoin
 from kraft.iceberg.arrow_types import as_batch
 from kraft.iceberg.copying import copy_to_folder
 from kraft.iceberg.data_files import DataFiles
-from kraft.iceberg.table import Progress, load_table, new_table, write_version
+from kraft.iceberg.table import Progress, new_table
+from kraft.iceberg.versions import load_table, write_version
 from kraft.server.broker.bucket.upkeep import table_expiry
 from kraft.server.object_store.secrets import metadata_of
 from kraft.server.object_store.table_folder import TableFolder

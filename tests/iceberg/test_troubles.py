@@ -1,5 +1,7 @@
 """A table that cannot be written says why in each view, stops no producer, and goes on afterwards."""
 
+import asyncio
+import json
 import os
 import re
 import signal
@@ -94,8 +96,20 @@ async def test_without_the_extra_each_command_names_it(site, monkeypatch):  # no
     await create_topic(site, "events", partitions=1, configs={"iceberg.enable": "true"})
     await send(site, "events", "a")
     await until(lambda: find_table(site, "events"), lambda table: table and NO_EXTRA in (table.problem or ""))
-    for line in ("iceberg flush events --wait 1ms", "sql 'from events'"):
-        assert NO_EXTRA in (await CommandRunner().run(line, status=None)).stderr.splitlines()[-1]
+    for line, extra in (("iceberg flush events --wait 1ms", "iceberg"), ("sql 'from events'", "sql")):
+        assert (
+            f"kraft-node[{extra}]" in (await CommandRunner().run(line, status=None)).stderr.splitlines()[-1]
+        )
+
+
+async def test_sql_on_a_topic_needs_no_library_for_iceberg(site):  # noqa: F811
+    await create_topic(site, "plain", partitions=1, configs={"cleanup.policy": "compact"})
+    for value in ('{"cents": 1}', '{"cents": 450}'):
+        await CommandRunner().run("produce plain --key ann", value)
+    program = "import sys; sys.modules['pyiceberg'] = None; from kraft.__main__ import main; main()"
+    query = "sql", "select sum(cents)::int as cents from plain", "-o", "json"
+    printed = await asyncio.to_thread(subprocess.check_output, [sys.executable, "-c", program, *query])
+    assert json.loads(printed) == [{"cents": 450}]
 
 
 def test_a_lost_file_fails_a_flush_until_its_advice_is_followed(lake):

@@ -16,7 +16,8 @@ from kraft.iceberg.columns import OWN_COLUMNS
 from kraft.iceberg.draft import Draft
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.rows import Rows
-from kraft.iceberg.table import Progress, load_table, new_table, read_manifests
+from kraft.iceberg.table import Progress, new_table
+from kraft.iceberg.versions import load_table, read_manifests
 from kraft.iceberg.writer import TableWriter
 from kraft.server.broker.bucket.upkeep.table_expiry import sweep_folder
 from logstore.remote.extents import BucketError

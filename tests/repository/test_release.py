@@ -5,10 +5,15 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from importlib.metadata import distributions
+from itertools import chain
 from pathlib import Path
 from runpy import run_path
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+from packaging.utils import canonicalize_name
 
 from tests.repository.ci_scripts import names_of
 
@@ -37,6 +42,21 @@ def test_the_check_of_installs_has_a_job_for_each_extra_with_a_library():
     jobs = run_path(str(ROOT / ".ci/installed/extras.py"))["JOBS"]
     extras = PYPROJECT["project"]["optional-dependencies"]
     assert {name: bool(jobs[name]) for name in jobs} == {name: bool(extras[name]) for name in extras}
+
+
+@pytest.mark.parametrize(
+    "minor", re.findall(r"Python :: 3\.(\d+)", "\n".join(PYPROJECT["project"]["classifiers"]))
+)
+def test_no_library_of_an_extra_refuses_a_supported_python(minor):
+    python = {"python_version": f"3.{minor}", "python_full_version": f"3.{minor}.0"}
+    installed = {canonicalize_name(found.name): found.metadata for found in distributions()}
+    needs = map(Requirement, chain(*PYPROJECT["project"]["optional-dependencies"].values()))
+    names = {
+        canonicalize_name(need.name) for need in needs if not need.marker or need.marker.evaluate(python)
+    }
+    accepted = {name: installed[name].get("Requires-Python", "") for name in names & installed.keys()}
+    assert "duckdb" in accepted
+    assert [name for name in accepted if f"3.{minor}.0" not in SpecifierSet(accepted[name])] == []
 
 
 def test_each_supported_python_gets_wheels():

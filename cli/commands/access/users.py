@@ -86,6 +86,11 @@ async def set_password(
             await users.set_credential(session.target, credential, password)
             session.done(line)
     session.show(plan, lambda: [("would " if session.is_preview else "") + line for line in lines], [user])
+    if plan.replaces_password:
+        session.note(
+            "Clients with the old password fail at their next connection, as after a broker's restart. "
+            "To avoid that, move them to a second user instead."
+        )
     session.warn(*(f"the {credential.mechanism} password of {user} is unchanged" for credential in plan.kept))
 
 

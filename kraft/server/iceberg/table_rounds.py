@@ -18,7 +18,8 @@ from kraft.iceberg.data_files import check_pages
 from kraft.iceberg.files import MissingFileError
 from kraft.iceberg.reading import TableError, TopicReader
 from kraft.iceberg.rows import RowDecoder
-from kraft.iceberg.table import Table, load_table, new_table
+from kraft.iceberg.table import Table, new_table
+from kraft.iceberg.versions import load_table
 from kraft.iceberg.writer import TableWriter
 from kraft.process.clock import SystemClock
 from kraft.process.events import Events

@@ -41,6 +41,24 @@ def test_a_user_may_do_nothing_else(kafka: Cluster, user: str, line: str) -> Non
     cli(line, "--command-config", kafka.client_file("admin"))
 
 
+def test_a_service_changes_its_password_by_way_of_a_second_user(kafka: Cluster) -> None:
+    topic = kafka.topic("orders")
+    admin = "--command-config", kafka.client_file("admin")
+    assert "old password" not in cli("users set second", *admin, input="second secret\n").stderr
+    cli("acls create --principal second --operation producer --topic orders", *admin)
+    second = kafka.settings("writer") | {
+        "sasl_username": "second",
+        "sasl_password": "second secret",
+    }
+    with kraft.sync.connect(kafka.settings("writer")) as old, kraft.sync.connect(second) as new:
+        old.topic(topic).send(b"before")
+        new.topic(topic).send(b"beside")
+        assert "old password" in cli("users set writer", *admin, input="unused\n").stderr
+        cli("users delete writer", *admin)
+        kafka.leader(topic).restart()
+        new.topic(topic).send(b"after")
+
+
 def test_a_read_to_the_end_fails_if_it_may_not_look_for_due_records(kafka: Cluster) -> None:
     topic = kafka.topic("orders")
     with kraft.sync.connect(kafka.settings("admin")) as client:

@@ -58,6 +58,7 @@ class PasswordPlan(msgspec.Struct, frozen=True):
 
     changed: tuple[UserCredential, ...]
     kept: tuple[UserCredential, ...]
+    replaces_password: bool = False
 
 
 async def plan_password(
@@ -84,6 +85,7 @@ async def plan_password(
     return PasswordPlan(
         tuple(UserCredential(user, name, iterations or existing.get(name, ITERATIONS[0])) for name in chosen),
         tuple(UserCredential(user, name, count) for name, count in existing.items() if name not in chosen),
+        replaces_password=any(name in existing for name in chosen),
     )
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.private.iceberg import NO_EXTRA
 from kraft.admin.operations.errors import FailureKind, OperationError, denial, invalid, translated
 from kraft.admin.operations.iceberg.connector_settings import check_connectors
 from kraft.admin.operations.iceberg.tables import gap_line
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 
     from kraft.iceberg.gathering import TopicRows
 
-_LIBRARIES: Final = ("duckdb", "fsspec", "pyarrow", "pyiceberg")
+_LIBRARIES: Final = ("duckdb", "fsspec", "pyarrow")
 _NAMING: Final = (
     'A table is a topic of `kraft topics list`. Quote a name with a dash or dots: "shop.new-orders".'
 )
@@ -53,9 +52,9 @@ class _Reading(NamedTuple):
 
 
 def require_libraries() -> None:
-    """Raise OperationError without the extra `iceberg`."""
+    """Raise OperationError without the extra `sql`."""
     if not all(map(find_spec, _LIBRARIES)):
-        raise OperationError(FailureKind.UNSUPPORTED, f"{NO_EXTRA}: {how_to_get('iceberg')}")
+        raise OperationError(FailureKind.UNSUPPORTED, f"SQL needs the extra `sql`: {how_to_get('sql')}")
 
 
 async def run_query(
