@@ -66,7 +66,8 @@ class LetterFeed:
     async def _set_up(self, topic: str) -> None:
         wanted = _GROUP if self._options.group.get("configure", True) else QueueOptions(configure=False)
         level = await self._member.share_version()
-        await configure_group(self._runtime, topic, self._member.options.group_id, wanted, level)
+        group = self._member.options.group_id
+        await configure_group(self._runtime, topic, group, wanted, level, has_tasks=False)
 
     def _fail(self, error: KafkaError) -> None:
         _log.warning("this worker marks no dead letters of %s as failed: %s", self._topic, error)

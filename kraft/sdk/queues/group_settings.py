@@ -71,9 +71,18 @@ class GroupSettings(NamedTuple):
 
 
 async def configure_group(
-    runtime: ClientRuntime, topic: str, group: str, options: QueueOptions, share_version: int
+    runtime: ClientRuntime,
+    topic: str,
+    group: str,
+    options: QueueOptions,
+    share_version: int,
+    *,
+    has_tasks: bool = True,
 ) -> GroupSettings:
-    """Apply checked options. Raises KafkaError for a refused keyword, and for settings known to be unsafe."""
+    """Apply checked options. Raises KafkaError for a refused keyword, and for settings known to be unsafe.
+
+    A topic that `has_tasks` must exist, and gets the setting that keeps unfinished tasks.
+    """
     cluster = runtime.cluster
     given = _given(options)
     values: dict[str, str] = {}
@@ -112,7 +121,7 @@ async def configure_group(
             _report_denied_change(error, group, given, risks, is_unread=not values)
         else:
             _log.info("queue %s has configure=False, and may not read the group's settings", group)
-    if options.get("configure", True):
+    if has_tasks and options.get("configure", True):
         await keep_unfinished_tasks(cluster, topic)
     if share_version < 2 and "dead_letter" not in options:
         _log.warning(_NO_DEAD_LETTERS, group)
