@@ -12,18 +12,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cli.dev.environment import command_environment
+from cli.dev.node_watch import NodeWatch
 from cli.dev.options import DevOptions
 from cli.dev.planning import has_data, prepare_cluster
 from cli.dev.prepared import PreparedCluster
 from cli.dev.program import CANNOT_RUN, refuse_program
 from cli.dev.report import Say, address_lines, node_lines, warn
 from cli.output import announce, remark
-from kraft.launch.children import ManagedProcess, StartError, concurrently
+from kraft.launch.children import StartError, concurrently
 from kraft.launch.forking import ForkServer, fork_server
-from kraft.process.complaints import MISUSE, complain, complaints_in
+from kraft.process.complaints import MISUSE, complain
 from kraft.server.config import ConfigError
 from kraft.system import loops
-from kraft.system.children import describe_exit
 from kraft.system.foreground import ForegroundCommand, passed_signals, shell_status
 from kraft.system.signals import stop_signals
 from logstore.disk.storage import StorageError
@@ -165,15 +165,9 @@ class _Supervisor:
         await concurrently([cluster.stop() for cluster in self._clusters])
 
     async def _report_ends(self) -> None:
-        processes = (process for cluster in self._clusters for process in cluster.processes.values())
-        await asyncio.gather(*map(self._report_end, processes))
-
-    async def _report_end(self, process: ManagedProcess) -> None:
-        """Report the exit of a node, with the error that the node printed."""
-        status = await process.wait()
-        self._say(f"{process.name} exited ({describe_exit(status)}); its log: {process.log_path}")
-        for reason in complaints_in(process.log_tail()):
-            self._say(f"  {reason}")
+        """Returns when no node is left. A command gets the signal that would start nodes again."""
+        processes = [process for cluster in self._clusters for process in cluster.processes.values()]
+        await NodeWatch(processes, self._say, may_restart=not self._words).run()
 
 
 async def _completes(work: Awaitable[object], stop: asyncio.Event) -> bool:

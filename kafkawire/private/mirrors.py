@@ -238,6 +238,8 @@ class PartitionProgress(msgspec.Struct, frozen=True):
     source_end: int | None = None
     lag_ms: int | None = None
     open_transaction: int | None = None
+    is_outdated: bool = False
+    """Whether the source has not answered of late, so that it may end after `source_end`."""
 
 
 class GroupState(Enum):

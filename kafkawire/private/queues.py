@@ -17,6 +17,9 @@ class TaskCounts(msgspec.Struct, frozen=True):
     `deleted` counts the unfinished tasks that the leader's retention has deleted lately. Without a
     worker, `deleted` also covers each offset between the group's stored start and the log's start. That
     number is an upper bound.
+
+    With `may_count_markers`, transactions have written among the unfinished tasks. Their markers and aborted
+    records then count as tasks until a worker has passed them.
     """
 
     in_flight: int | None = None
@@ -27,6 +30,7 @@ class TaskCounts(msgspec.Struct, frozen=True):
     dead_lettered: int | None = None
     dead_letter_problem: str = ""
     deleted: int | None = None
+    may_count_markers: bool = False
 
 
 class PartitionTasks(msgspec.Struct, frozen=True):

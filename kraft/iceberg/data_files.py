@@ -92,7 +92,8 @@ class DataFiles:
         self.deletes: dict[str, FileDescription] = {}
         self._files = files
         for entry in base.entries():
-            if (file := entry.data_file).content == FileContent.DATA:
+            file = entry.data_file
+            if FileContent(file.content) is FileContent.DATA:
                 self.data[file.file_path] = file
             else:
                 self.deletes[deleted_from(file)] = file

@@ -392,6 +392,13 @@ class ProducerStates:
         if self._finished:
             self._finished = [done for done in self._finished if done.last_offset >= high_watermark]
 
+    def may_have_marker_from(self, offset: int) -> bool:
+        """Whether a known producer may have a marker at or after `offset`."""
+        return any(
+            state.marker_offset >= offset or (state.marker_offset < 0 and state.coordinator_epoch != NO_EPOCH)
+            for state in self._states.values()
+        )
+
     def depends_on(self, offset: int) -> bool:
         """Whether any state may come from batches at or after `offset`.
 

@@ -17,6 +17,8 @@ from itertools import islice
 from math import inf
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.private.mirrors import MirrorProblem, MirrorState, PartitionProgress, ProblemKind
 from kafkawire.records import BatchHeader, check_crc, placeholder_at, stamp
@@ -44,6 +46,8 @@ DELETION_WAIT: Final = 0.05
 FAILOVER_TIME: Final = 2.0
 HIGH_WATERMARK_LAG: Final = 5.0
 """Seconds for which a new leader of the source may show an end below the copy's."""
+END_IS_CURRENT_MS: Final = 3000
+"""The source's end counts as outdated this long after the source's last answer."""
 LASTING: Final = {
     ProblemKind.DIVERGED: "the source has replaced records that the copy has",
     ProblemKind.MISSED_TOMBSTONES: "the source may have purged tombstones that the copy lacks",
@@ -107,6 +111,7 @@ class PartitionCopy:
         self._retry_at = 0.0
         self._failing_since = inf
         self._complete_ms = -1
+        self._answered_ms = -1
         self._has_tombstones_until_ms = _copy_begin_ms(mirrored, replica.index)
         """The copy has each tombstone that it needs, and that the source took before this time."""
         self._uncommitted: deque[tuple[int, int]] = deque()
@@ -413,6 +418,7 @@ class PartitionCopy:
         log = self.replica.log
         if self._source_end is None or self._position is None or not self.is_current:
             return
+        self._answered_ms = now_ms
         if self._source_end < log.end_offset:
             if now - self._source_end_since > HIGH_WATERMARK_LAG:
                 self._note_copy_is_ahead(now)
@@ -436,9 +442,11 @@ class PartitionCopy:
             source_end = max(self._source_end, self._asked_end)
         known_ms = max(self._complete_ms, -1 if self._last is None else self._last.max_timestamp)
         lag_ms = max(0, now_ms - known_ms) if known_ms >= 0 else None
-        if source_end == replica.high_watermark and (self.is_compared or fresh_end is not None):
+        is_outdated = fresh_end is None and now_ms - self._answered_ms > END_IS_CURRENT_MS
+        is_proven = fresh_end is not None or (self.is_compared and not is_outdated)
+        if source_end == replica.high_watermark and is_proven:
             lag_ms = 0
-        return progress_of(replica, source_end, lag_ms)
+        return replace(progress_of(replica, source_end, lag_ms), is_outdated=is_outdated)
 
 
 def progress_of(

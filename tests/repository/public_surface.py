@@ -150,7 +150,7 @@ def _events() -> dict[str, list[str]]:
                 match node:
                     case ast.Call(
                         ast.Attribute(attr="info" | "warning" | "error"), [ast.Constant(str(event))]
-                    ):
+                    ) if " " not in event:  # a sentence is a line in the SDK's log
                         fields.setdefault(event, set()).update(each.arg for each in node.keywords if each.arg)
     return {event: sorted({"event", *names}) for event, names in fields.items()}
 

@@ -26,6 +26,13 @@ def sum_cell(queue: QueueDetails, number: int | None) -> Styled:
     return bound(">=", count(number), queue.is_partial)
 
 
+def depth_cell(queue: QueueDetails) -> Styled:
+    """The depth; an upper bound if it may count transaction markers."""
+    if queue.depth_is_maximum:
+        return bound("~" if queue.is_partial else "<=", count(queue.depth), True)
+    return sum_cell(queue, queue.depth)
+
+
 def oldest_cell(queue: QueueDetails | TopicDepth) -> Styled:
     """The age of the oldest task; a lower bound if some ages are unknown."""
     return bound(">=", age(queue.oldest_ms), queue.oldest_is_partial)
@@ -59,7 +66,7 @@ def totals(queue: QueueDetails) -> dict[str, Cell]:
     }
     return {
         "workers": count(queue.workers),
-        "depth": sum_cell(queue, queue.depth),
+        "depth": depth_cell(queue),
         "oldest": oldest_cell(queue),
         "in flight": sum_cell(queue, queue.in_flight),
         "redeliveries": sum_cell(queue, queue.redeliveries),
@@ -75,7 +82,7 @@ def list_view(queues: Sequence[QueueDetails]) -> Iterator[Block]:
         (
             queue.name,
             count(queue.workers),
-            sum_cell(queue, queue.depth),
+            depth_cell(queue),
             oldest_cell(queue),
             sum_cell(queue, queue.in_flight),
             sum_cell(queue, queue.redeliveries),
@@ -109,7 +116,7 @@ def queue_view(queue: QueueDetails) -> Iterator[Block]:
             partition.partition,
             offset_cell(partition.start_offset),
             offset_cell(partition.end_offset),
-            count(partition.depth),
+            bound("<=", count(partition.depth), partition.may_count_markers),
             age(partition.oldest_ms),
             count(partition.in_flight),
             count(partition.redeliveries),
@@ -170,7 +177,7 @@ def scheduled_view(tasks: Sequence[ScheduledTask], total: int) -> Iterator[Block
             format_age(task.due_ms - now_ms) if task.due_ms > now_ms else Styled("due", "yellow"),
             task.topic,
             task.priority or None,
-            task.name,
+            task.name or task.excerpt,
         )
         for task in tasks
     )

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, count
+from cli.terminal.tables import Block, Cell, Fields, Heading, Remark, Styled, Table, age, bound, count
 from kafkawire.private.mirrors import GroupProgress, LateRecords, MirrorSettings, MirrorState
 from kafkawire.shell_words import shell_safe
 from kraft.admin.operations.mirrors.comparison import Verification
@@ -13,7 +13,7 @@ from kraft.admin.operations.mirrors.obstacles import Obstacle, some_of
 from kraft.admin.operations.mirrors.promotion import PromotionReport
 from kraft.admin.operations.mirrors.reversal import ReversalPlan
 from kraft.admin.operations.mirrors.set_aside import set_aside_name
-from kraft.admin.operations.mirrors.status import MirroredTopic, MirrorList, MirrorStatus
+from kraft.admin.operations.mirrors.status import MirroredPartition, MirroredTopic, MirrorList, MirrorStatus
 from kraft.admin.operations.mirrors.truncation import TruncatedTopic
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_duration, format_size
@@ -31,7 +31,7 @@ def listing(found: MirrorList) -> Iterator[Block]:
                 mirror.state,
                 mirror.source,
                 count(len(mirror.topics)),
-                count(mirror.lag),
+                lag_cell(mirror),
                 age(mirror.lag_ms),
             ),
             count(len(mirror.problems), "red" if mirror.problems else ""),
@@ -40,6 +40,11 @@ def listing(found: MirrorList) -> Iterator[Block]:
     ]
     header = ("mirror", "state", "source", "topics", "lag", "behind", "problems")
     yield Table(header, rows, Remark("No mirrors. `kraft mirrors create` creates one."), optional=("source",))
+
+
+def lag_cell(copied: MirrorStatus | MirroredTopic | MirroredPartition) -> Styled:
+    """The lag in offsets, marked as a lower bound if the source has not answered of late."""
+    return bound(">=", count(copied.lag), copied.lag_is_minimum)
 
 
 def settings_fields(settings: MirrorSettings) -> dict[str, Cell]:
@@ -96,7 +101,7 @@ def description(
 
 def _topics(topics: Sequence[MirroredTopic]) -> Table:
     rows = [
-        (topic.name, topic.state.value, count(topic.partition_count), count(topic.lag), age(topic.lag_ms))
+        (topic.name, topic.state.value, count(topic.partition_count), lag_cell(topic), age(topic.lag_ms))
         for topic in topics
     ]
     return Table(("topic", "state", "partitions", "lag", "behind"), rows, "No topic is being copied.")
@@ -110,7 +115,7 @@ def _partitions(topics: Sequence[MirroredTopic]) -> Iterator[Block]:
             partition.leader,
             partition.end,
             partition.source_end,
-            count(partition.lag),
+            lag_cell(partition),
             age(partition.lag_ms),
         )
         for topic in topics

@@ -1,8 +1,9 @@
 """`kraft topics`. Each verb that changes topics imports its operations, so that `list` starts sooner."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -236,7 +237,7 @@ async def create(
 )
 async def alter(
     session: Invocation,
-    name: TopicPattern,
+    name: _Topics,
     partitions: Annotated[
         int | None,
         typer.Option("--partitions", "-p", help="The new number of partitions, which can only grow"),
@@ -246,20 +247,29 @@ async def alter(
         list[str] | None, typer.Option(metavar="KEY", help="Reset a config to its default; can be repeated")
     ] = None,
 ) -> None:
-    """Add partitions to a topic, or change its retention and other configs.
+    """Add partitions to topics, or change their retention and other configs.
 
     `kraft reassign` changes the replication factor.
     """
-    from kraft.admin.operations.topics import changes
-
     if partitions is None and not config and not unset:
         raise invalid("no change was given", "Pass --partitions, --config or --unset.")
+    alter_one = partial(
+        _alter, partitions=partitions, configs=assignments(config, "--config"), unset=unset or ()
+    )
+    names = await TOPICS.expand(session, name)
+    if names == name and len(names) == 1:
+        await alter_one(session, names[0])
+    else:
+        await for_each(session, list(dict.fromkeys(names)), alter_one)
+
+
+async def _alter(
+    session: Invocation, name: str, *, partitions: int | None, configs: dict[str, str], unset: Sequence[str]
+) -> None:
+    from kraft.admin.operations.topics import changes
+
     plan = await changes.plan_topic_change(
-        session.target,
-        name,
-        partitions=partitions,
-        configs=assignments(config, "--config"),
-        unset=unset or (),
+        session.target, name, partitions=partitions, configs=configs, unset=unset
     )
     plan = session.previewed(plan)
     session.warn(*plan.warnings)
@@ -272,7 +282,9 @@ async def alter(
         if partitions is not None:
             yield f"  partitions: {plan.partitions_before} -> {plan.partitions_after}"
         for change in plan.configs:
-            before, after = ("default" if value is None else value for value in (change.before, change.after))
+            before = "default" if change.before is None else change.before
+            inherited = "default" if change.inherits is None else f"{change.inherits} (inherited)"
+            after = inherited if change.after is None else change.after
             yield f"  {change.key}: {before} -> {after}"
 
     session.show(plan, view, [name])

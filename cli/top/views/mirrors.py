@@ -6,7 +6,8 @@ from typing import Final
 
 from textual.strip import Strip
 
-from cli.terminal.tables import Styled, age, count, size
+from cli.commands.mirrors.views import lag_cell
+from cli.terminal.tables import Styled, age, size
 from cli.top.drawing.columns import Column, numbers
 from cli.top.drawing.lines import paragraph
 from cli.top.views.base import KeyAction, Navigator, TableView, draft, facts
@@ -29,7 +30,7 @@ _MIRRORS: Final[Sequence[Column[MirrorStatus]]] = (
     Column("MIRROR", lambda row: row.name),
     Column("STATE", lambda row: _state(row.state)),
     numbers("TOPICS", lambda row: len(row.topics)),
-    numbers("LAG", lambda row: row.lag),
+    Column("LAG", lag_cell, lambda row: row.lag),
     Column("BEHIND", lambda row: age(row.lag_ms), lambda row: row.lag_ms),
     Column("PROBLEMS", lambda row: _kinds(row.problems)),
     Column("SOURCE", lambda row: row.source, optional=True),
@@ -83,7 +84,7 @@ class MirrorView(TableView[MirroredTopic]):
             Column("TOPIC", lambda row: row.name),
             Column("STATE", lambda row: _state(row.state.value)),
             numbers("PARTITIONS", lambda row: row.partition_count),
-            numbers("LAG", lambda row: row.lag),
+            Column("LAG", lag_cell, lambda row: row.lag),
             Column("BEHIND", lambda row: age(row.lag_ms), lambda row: row.lag_ms),
             Column("PROBLEMS", lambda row: _kinds(self._problems.get(row.name, ()))),
         ]
@@ -109,7 +110,7 @@ class MirrorView(TableView[MirroredTopic]):
             {
                 "state": _state(mirror.state),
                 "source": mirror.source,
-                "lag": count(mirror.lag),
+                "lag": lag_cell(mirror),
                 "behind": age(mirror.lag_ms),
                 "copied": size(mirror.copied_bytes),
                 "groups": ", ".join(f"{number:,} {state}" for state, number in groups.items()) or None,

@@ -6,7 +6,14 @@ from typing import Final
 
 from textual.strip import Strip
 
-from cli.commands.clients.queue_views import dead_letters_cell, oldest_cell, queue_note, sum_cell, totals
+from cli.commands.clients.queue_views import (
+    dead_letters_cell,
+    depth_cell,
+    oldest_cell,
+    queue_note,
+    sum_cell,
+    totals,
+)
 from cli.terminal.tables import Cell, Styled, age
 from cli.top.drawing.charts import chart, trend
 from cli.top.drawing.columns import Column, digits, numbers
@@ -41,7 +48,7 @@ class QueuesView(TableView[QueueDetails]):
         columns: list[Column[QueueDetails]] = [
             Column("QUEUE", lambda queue: queue.name),
             numbers("WORKERS", lambda queue: queue.workers),
-            Column("DEPTH", lambda queue: sum_cell(queue, queue.depth), lambda queue: queue.depth),
+            Column("DEPTH", depth_cell, lambda queue: queue.depth),
             Column("OLDEST", oldest_cell, lambda queue: queue.oldest_ms),
             Column(
                 "IN FLIGHT",

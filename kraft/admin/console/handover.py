@@ -10,6 +10,11 @@ CALLER_HEADER: Final = "Kraft-Caller"
 ELECTIONS_HEADER: Final = "Kraft-Elections"
 """A JSON array of RememberedElection, in requests for CLUSTER_PATH."""
 CLUSTER_PATH: Final = "/api/cluster"
+CONSOLES_HEADER: Final = "Kraft-Consoles"
+"""A JSON array of NodeConsole, in requests for SESSION_PATH. The first is that of the forwarding node."""
+SESSION_PATH: Final = "/api/session"
+
+MAX_OTHER_CONSOLES: Final = 5
 
 MAX_ELECTIONS: Final = 100
 """As many fit into a header if their topics have the longest names."""
@@ -47,6 +52,13 @@ class ChildSettings(msgspec.Struct, frozen=True):
     parent_pid: int
     brokers: tuple[str, ...] = ()
     listener: BrokerListener = BrokerListener()
+
+
+class NodeConsole(msgspec.Struct, frozen=True):
+    """A node, and the `host:port` of its console."""
+
+    node_id: int
+    address: str
 
 
 class RememberedElection(msgspec.Struct, frozen=True, array_like=True):

@@ -243,9 +243,12 @@ class Lane:
     @property
     def is_gone(self) -> bool:
         """Whether the topic was recreated without this partition. Under the same id, a broker may lag."""
-        known = self._context.cluster.topics.get(self.topic)
+        cluster = self._context.cluster
+        known = cluster.topics.get(self.topic)
         if known is None or self._seen_topic is None:
             return False
+        if self._replacements != cluster.replacements and self._context.transactional_id is None:
+            return False  # the rules for a new cluster apply
         return known.topic_id != self._seen_topic.topic_id and self.partition >= len(known.partitions)
 
     def prepare(self, now: float) -> bool:

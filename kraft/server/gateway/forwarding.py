@@ -24,7 +24,16 @@ from kraft.admin.console.guard import (
     disconnect,
     read_body,
 )
-from kraft.admin.console.handover import CALLER_HEADER, CLUSTER_PATH, ELECTIONS_HEADER, ChildSettings
+from kraft.admin.console.handover import (
+    CALLER_HEADER,
+    CLUSTER_PATH,
+    CONSOLES_HEADER,
+    ELECTIONS_HEADER,
+    MAX_OTHER_CONSOLES,
+    SESSION_PATH,
+    ChildSettings,
+    NodeConsole,
+)
 from kraft.process.events import Events
 from kraft.server.config import NodeConfig
 from kraft.server.gateway.broker_listener import ListenerChoice
@@ -81,6 +90,8 @@ class ConsoleGateway:
         headers = {CALLER_HEADER: request.remote or "", "Origin": origin}
         if request.path == CLUSTER_PATH:
             headers[ELECTIONS_HEADER] = msgspec.json.encode(list(self._view.memory.elections)).decode()
+        elif request.path == SESSION_PATH:
+            headers[CONSOLES_HEADER] = msgspec.json.encode(self._consoles(request)).decode()
         try:
             with self._slots:
                 body = await read_body(request)
@@ -92,6 +103,11 @@ class ConsoleGateway:
             if self._idle_timer is not None:
                 self._idle_timer.cancel()
             self._idle_timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._end_if_idle)
+
+    def _consoles(self, request: web.Request) -> list[NodeConsole]:
+        own = NodeConsole(self._settings.node_id, request.host)
+        others = [console for console in self._view.consoles() if console.node_id != own.node_id]
+        return [own, *others[:MAX_OTHER_CONSOLES]]
 
     def _running_process(self) -> ConsoleProcess:
         """The console's process, started on demand.

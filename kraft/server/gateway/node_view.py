@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from kafkawire.shared_map import keys_unlike
-from kraft.admin.console.handover import MAX_ELECTIONS, NAMED_PARTITIONS, RememberedElection
+from kraft.admin.console.handover import MAX_ELECTIONS, NAMED_PARTITIONS, NodeConsole, RememberedElection
 from kraft.process.clock import Clock
 from kraft.server.broker.broker import BrokerServer
 from kraft.server.config import Address
@@ -102,6 +102,17 @@ class LocalClusterView:
         return tuple(
             str(Address(endpoint.host, endpoint.port)) for endpoint in endpoints if endpoint is not None
         )
+
+    def consoles(self) -> list[NodeConsole]:
+        """The consoles of the active brokers, and of the controllers if this node is one, by node id."""
+        addresses: dict[int, tuple[str, int]] = {
+            broker.broker_id: broker.node_endpoint
+            for broker in self._state()[0].active_brokers()
+            if broker.process_of is None
+        }
+        if isinstance(self._role, QuorumMember):
+            addresses |= self._role.voter_addresses
+        return [NodeConsole(node_id, str(Address(*addresses[node_id]))) for node_id in sorted(addresses)]
 
     def _state(self) -> tuple[MetadataImage, int | None]:
         """The image, and the active controller's id."""

@@ -46,7 +46,8 @@ async def check_owner(store: ObjectStore, owner: str) -> None:
     if not markers:
         raise MissingMarkerError(
             f"{store.url} lacks this cluster's marker {owner}: the prefix was emptied, or this broker "
-            "reaches another store or volume than the other brokers"
+            "reaches another store or volume than the other brokers. Mount the volume that has the backup. "
+            "If the backup is lost, set a new URL"
         )
     if owner not in markers:
         raise _foreign(store, min(markers))

@@ -20,17 +20,18 @@ def lines_with(words: str, caplog: pytest.LogCaptureFixture) -> int:
     return sum(words in each.getMessage() for each in caplog.records if each.levelname == "WARNING")
 
 
-async def test_a_queue_that_may_not_create_its_dead_letter_topic(gateway, numbers, name, caplog) -> None:
+async def test_a_queue_that_may_not_create_its_dead_letter_topic(gateway, numbers, name) -> None:
     def deny(response) -> None:
         for topic in response.topics:
             topic.error_code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
     gateway.edits[ApiKey.CREATE_TOPICS] = deny
-    async with numbers.queue(name, deliver_delayed=False) as queue:
-        assert (queue.dead_letter, lines_with("has no dead letter topic", caplog)) == (None, 1)
+    with pytest.raises(kraft.SecurityError, match="would drop failed tasks"):
+        async with numbers.queue(name, deliver_delayed=False):
+            pass
     del gateway.edits[ApiKey.CREATE_TOPICS]
     async with numbers.queue(name, deliver_delayed=False) as queue:
-        assert (queue.dead_letter, lines_with("has no dead letter topic", caplog)) == (f"dlq.{name}", 1)
+        assert queue.dead_letter == f"dlq.{name}"
 
 
 async def test_a_refused_automatic_commit(gateway: Gateway, numbers, name: str, caplog) -> None:

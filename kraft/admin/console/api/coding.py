@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
+from kraft.admin.console.api.mistakes import described_mistake
 from kraft.admin.console.api.route import ApiRoute, RouteArguments
 from kraft.admin.console.guard import JSON, ApiError, read_body
 from kraft.admin.operations.errors import invalid, suggestion
@@ -58,7 +59,9 @@ async def read_arguments(route: ApiRoute, request: web.Request) -> RouteArgument
     try:
         return msgspec.convert({**given, **named}, route.arguments, strict=False)
     except msgspec.ValidationError as error:
-        raise invalid(f"invalid parameter: {error}", SEE_DESCRIPTION) from None
+        raise invalid(
+            f"invalid parameter: {described_mistake(route.arguments, error)}", SEE_DESCRIPTION
+        ) from None
 
 
 @cache

@@ -40,7 +40,7 @@ def api_error(error: Exception) -> ApiError:
         return error
     if isinstance(error, FAILURES):
         failure = explain_failure(error)
-        usual = "Check the brokers." if failure.kind is FailureKind.UNAVAILABLE else "Correct the request."
+        usual = "Check the brokers." if failure.kind is FailureKind.UNAVAILABLE else ""
         advice = failure.next_step and (without_flags(failure.next_step) or usual)
         return ApiError(STATUSES[failure.kind], failure.kind, failure.reason, advice)
     Events("console").error("request.failed", failure=error)

@@ -6,7 +6,7 @@ from kafkawire.access.acls import AclOperation as Acl
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.openapi import describe_routes
 from kraft.admin.console.api.route import ApiRoute, Audience
-from kraft.admin.console.handover import CLUSTER_PATH
+from kraft.admin.console.handover import CLUSTER_PATH, SESSION_PATH
 from kraft.admin.console.permissions import EVERY, ResourceAction
 from kraft.admin.console.routes import (
     acls,
@@ -87,7 +87,7 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("GET", "/api/login", login.get_login_methods, Audience.ANYONE, connects=False),
     ApiRoute("POST", "/api/login", login.log_in, Audience.ANYONE, connects=False),
     ApiRoute("POST", "/api/logout", login.log_out, Audience.ANYONE, connects=False),
-    ApiRoute("GET", "/api/session", session.get_session, _USERS, connects=False),
+    ApiRoute("GET", SESSION_PATH, session.get_session, _USERS, connects=False),
     ApiRoute("GET", CLUSTER_PATH, cluster.get_cluster, _OVERVIEW),
     ApiRoute("GET", "/api/doctor", cluster.get_doctor, _EXAMINATION),
     ApiRoute("GET", "/metrics", metrics.get_metrics, _ALL_NAMES, streams={metrics.TEXT: str}),
@@ -101,6 +101,7 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("POST", "/api/autopilot/pause", autopilot.post_pause, _ALTER, writes=True),
     ApiRoute("GET", "/api/configs", cluster.get_config_differences, _USERS),
     ApiRoute("GET", "/api/configs/{type}/{name}", cluster.get_configs, _USERS),
+    ApiRoute("POST", "/api/configs/alter", cluster.preview_config_change, _cluster(Acl.ALTER_CONFIGS)),
     ApiRoute("GET", "/api/topics", topics.get_topics, _USERS),
     ApiRoute("POST", "/api/topics", topics.post_topic, _topic(Acl.CREATE, "{name}"), writes=True),
     ApiRoute("GET", _TOPIC, topics.get_topic, _topic(Acl.DESCRIBE)),

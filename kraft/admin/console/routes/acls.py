@@ -78,8 +78,10 @@ async def preview_acl_deletion(call: ApiCall, given: _OldAcls) -> PlanPreview[Ac
 
 
 async def _create(target: Target, plan: AclList) -> AclList:
+    """Returns the ACLs that are new."""
+    existing = set(await acls.list_acls(target))
     await acls.create_acls(target, plan.acls)
-    return plan
+    return AclList(tuple(acl for acl in plan.acls if acl not in existing))
 
 
 async def _delete(target: Target, plan: AclList) -> AclList:

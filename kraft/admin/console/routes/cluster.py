@@ -7,14 +7,17 @@ from msgspec.structs import asdict, replace
 
 from kafkawire.access.acls import AclOperation
 from kraft.admin.console.api.advice import without_flags
-from kraft.admin.console.api.call import ApiCall
-from kraft.admin.console.api.route import ResourceName, RouteArguments
+from kraft.admin.console.api.call import ApiCall, PlanPreview
+from kraft.admin.console.api.route import Index, ResourceName, RouteArguments, ShortText
 from kraft.admin.console.handover import ELECTIONS_HEADER, RememberedElection
 from kraft.admin.console.permissions import EVERY, ResourceAction
 from kraft.admin.console.routes.sampled import SampleChoice, SampleTimes, sample_times, visible_gaps
+from kraft.admin.operations.configs.changes import ConfigPlan, apply_config_change, plan_config_change
 from kraft.admin.operations.configs.comparison import ConfigComparison, compare_configs
 from kraft.admin.operations.configs.reading import ConfigScope, ResourceConfigs, describe_configs
 from kraft.admin.operations.doctor.examination import DoctorReport, examine_cluster
+from kraft.admin.operations.errors import invalid
+from kraft.admin.operations.target import Target
 from kraft.admin.operations.watching.timeline import ClusterEvent, ElectedPartition, leader_event
 from kraft.admin.operations.watching.watcher import ClusterView
 
@@ -36,6 +39,14 @@ class _Compared(RouteArguments, frozen=True):
 class _Configured(RouteArguments, frozen=True):
     type: ConfigScope
     name: ResourceName
+
+
+class _ConfigChange(RouteArguments, frozen=True):
+    broker: Index | None = None
+    set: Annotated[dict[ShortText, ShortText], msgspec.Meta(max_length=100)] = msgspec.field(
+        default_factory=dict
+    )
+    unset: Annotated[tuple[ShortText, ...], msgspec.Meta(max_length=100)] = ()
 
 
 async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterPage:
@@ -112,6 +123,23 @@ async def get_configs(call: ApiCall, given: _Configured) -> ResourceConfigs:
     """
     call.require(_describing(given.type, given.name))
     return (await describe_configs(call.target, given.type, [given.name], documented=True)).resources[0]
+
+
+async def preview_config_change(call: ApiCall, given: _ConfigChange) -> PlanPreview[ConfigPlan]:
+    """Preview other settings of all brokers, or of one `broker`. Sensitive values are hidden."""
+    if not given.set and not given.unset:
+        raise invalid("no setting was given", "Give `set` or `unset`.")
+    values = {**dict.fromkeys(given.unset), **given.set}
+    if given.broker is None:
+        plan = await plan_config_change(call.target, ConfigScope.CLUSTER, [""], values)
+    else:
+        plan = await plan_config_change(call.target, ConfigScope.BROKER, [str(given.broker)], values)
+
+    async def apply(target: Target, shown: ConfigPlan) -> ConfigPlan:
+        await apply_config_change(target, plan)
+        return shown
+
+    return call.preview(plan.redacted(), apply)
 
 
 def _describing(scope: ConfigScope, name: str) -> ResourceAction:

@@ -40,6 +40,7 @@ class ProgressLine(msgspec.Struct, frozen=True, tag="progress"):
     cursor: str | None
     following: bool
     notes: tuple[str, ...]
+    offline: tuple[int, ...]
 
 
 class EndLine(ProgressLine, frozen=True, tag="end"):

@@ -5,11 +5,15 @@ from contextlib import suppress
 
 import msgspec
 
+from kafkawire.access.acls import CLUSTER_NAME, AclOperation
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import ProtectedName, ResourceName, RouteArguments
+from kraft.admin.console.handover import CONSOLES_HEADER, NodeConsole
+from kraft.admin.console.permissions import ResourceAction
 from kraft.admin.console.routes.acls import AclList
 from kraft.admin.console.routes.users import UserCredentials
 from kraft.admin.operations.access.quotas import ClientQuotas
+from kraft.admin.operations.configs.changes import ConfigPlan
 from kraft.admin.operations.errors import OperationError
 from kraft.admin.operations.groups.removal import GroupDeletionPlan
 from kraft.admin.operations.groups.reset import ResetPlan
@@ -38,6 +42,7 @@ PlanOutcome = (
     | ClientQuotas
     | UserCredentials
     | Registration
+    | ConfigPlan
 )
 
 
@@ -46,6 +51,7 @@ class ConsoleSession(msgspec.Struct, frozen=True):
 
     `can_log_out` says that the caller has logged in, and has a cookie. `has_registry` says that the console
     knows a schema registry. A node's console has the cluster's id as `name`, and a broker's `address`.
+    It also has its `node_id`, and some `other_consoles` for a user with DESCRIBE on the cluster.
     """
 
     name: str
@@ -59,6 +65,8 @@ class ConsoleSession(msgspec.Struct, frozen=True):
     can_log_out: bool
     has_registry: bool
     address: str | None
+    node_id: int | None
+    other_consoles: tuple[NodeConsole, ...]
 
 
 class _Application(RouteArguments, frozen=True):
@@ -69,7 +77,10 @@ class _Application(RouteArguments, frozen=True):
 async def get_session(call: ApiCall) -> ConsoleSession:
     """Show the cluster's name, and whether the console may write."""
     options = call.console.options
+    node_id, other_consoles = _consoles(call)
     return ConsoleSession(
+        node_id=node_id,
+        other_consoles=other_consoles,
         name=call.console.name,
         colour=options.colour,
         writable=options.writable,
@@ -82,6 +93,14 @@ async def get_session(call: ApiCall) -> ConsoleSession:
         has_registry=await _has_registry(call),
         address=call.target.address.partition(",")[0] if options.is_behind_node else None,
     )
+
+
+def _consoles(call: ApiCall) -> tuple[int | None, tuple[NodeConsole, ...]]:
+    if not call.console.options.is_behind_node:
+        return None, ()
+    own, *others = msgspec.json.decode(call.headers[CONSOLES_HEADER], type=list[NodeConsole])
+    may_see_nodes = call.may(ResourceAction(AclOperation.DESCRIBE, "CLUSTER", CLUSTER_NAME))
+    return own.node_id, tuple(others) if may_see_nodes else ()
 
 
 async def _has_registry(call: ApiCall) -> bool:

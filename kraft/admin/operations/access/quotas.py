@@ -65,12 +65,20 @@ def parse_quotas(entity: QuotaHolder, texts: Mapping[str, str]) -> ClientQuotas:
             advice = suggestion(key, known) or f"Choose from {', '.join(known)}."
             raise invalid(f"{key!r} is not a quota of {entity}", advice)
         try:
-            limits[key] = float(parse_size(text.removesuffix("/s")) if key in BYTE_RATES else text)
+            limits[key] = _parse_limit(key, text)
         except ValueError:
             limits[key] = math.nan
         if not 0 < limits[key] < math.inf:
             raise invalid(f"{key} is {text!r}, not a positive number", "To remove a limit, delete the quota.")
     return ClientQuotas(entity, limits)
+
+
+def _parse_limit(key: str, text: str) -> float:
+    """Accepts the units with which limits are shown."""
+    if key == "request_percentage":
+        return float(text.removesuffix("%"))
+    amount = text.removesuffix("/s")
+    return float(parse_size(amount) if key in BYTE_RATES else amount)
 
 
 async def list_quotas(target: Target, matching: QuotaHolder | None = None) -> tuple[ClientQuotas, ...]:

@@ -66,14 +66,15 @@ def broker_state(survey: Survey, broker: RegisteredBroker) -> NodeState:
     return "fenced" if broker.fenced or broker.node_id in survey.disconnected else "up"
 
 
-def lagging_replicas(survey: Survey, partition: Partition) -> tuple[int, ...]:
-    """The replicas outside the ISR.
+def lagging_replicas(survey: Survey, topic: str, partition: Partition) -> tuple[int, ...]:
+    """The replicas outside the ISR, except those that a reassignment is still copying.
 
     This machine's probes say nothing about replication. They count only without a quorum, when nobody can
     remove a dead replica from the ISR.
     """
     lost = survey.unreachable if survey.lacks_quorum else ()
-    return tuple(replica for replica in partition.replicas if replica not in partition.isr or replica in lost)
+    behind = (replica for replica in partition.replicas if replica not in partition.isr or replica in lost)
+    return tuple(replica for replica in behind if (topic, partition.index, replica) not in survey.arriving)
 
 
 def ailing(survey: Survey) -> list[tuple[str, Partition]]:
@@ -84,8 +85,15 @@ def ailing(survey: Survey) -> list[tuple[str, Partition]]:
         for topic, partition in survey.partitions()
         if partition.leader < 0
         or partition.leader in silent
-        or ((silent or partition.isr != partition.replicas) and lagging_replicas(survey, partition))
+        or ((silent or partition.isr != partition.replicas) and lagging_replicas(survey, topic, partition))
+        or (survey.arriving and _blocks_acks_all(survey, topic, partition))
     ]
+
+
+def settled_partitions(survey: Survey) -> list[Partition]:
+    """The partitions to which no reassignment is adding a replica."""
+    moving = {(replica.topic, replica.partition) for replica in survey.arriving}
+    return [partition for topic, partition in survey.partitions() if (topic, partition.index) not in moving]
 
 
 def unfollowed_leaders(partitions: Iterable[Partition], live: Collection[int]) -> dict[int, list[int]]:
@@ -213,13 +221,13 @@ def _of_partitions(survey: Survey) -> Iterator[Symptom]:
         for broker in survey.brokers
         if not broker.fenced and broker.node_id not in survey.disconnected
     ]
-    for leader, followers in unfollowed_leaders(
-        (partition for _, partition in survey.partitions()), live
-    ).items():
+    for leader, followers in unfollowed_leaders(settled_partitions(survey), live).items():
         yield Symptom(Health.DEGRADED, unfollowed_advice(leader, followers))
-    found = [(shortage(survey, topic, partition), partition) for topic, partition in ailing(survey)]
-    counts = Counter(kind for kind, _ in found)
-    short = sum(partition.leader < 0 or bool(lagging_replicas(survey, partition)) for _, partition in found)
+    found = ailing(survey)
+    counts = Counter(shortage(survey, topic, partition) for topic, partition in found)
+    short = sum(
+        partition.leader < 0 or bool(lagging_replicas(survey, topic, partition)) for topic, partition in found
+    )
     for kind in CONSEQUENCES:
         if counts[kind]:
             health = Health.DEGRADED if kind == "under-replicated" else Health.UNAVAILABLE

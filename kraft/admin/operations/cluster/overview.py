@@ -208,7 +208,7 @@ def quorum_of(survey: Survey) -> QuorumOverview | None:
 def _lagging(
     survey: Survey, topic: str, partition: Partition, down: set[int], internal: bool
 ) -> LaggingPartition:
-    behind = lagging_replicas(survey, partition)
+    behind = lagging_replicas(survey, topic, partition)
     dead = tuple(node for node in behind if node in down)
     state = shortage(survey, topic, partition)
     return LaggingPartition(

@@ -10,6 +10,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 from typing import NamedTuple, Self
 
 import msgspec
@@ -21,6 +22,7 @@ from kafkawire.private.autopilot import DESCRIBE_AUTOPILOT, PilotedNode
 from kafkawire.private.backups import GLANCE_AT_BACKUPS, BackupStatus
 from kafkawire.private.disks import DESCRIBE_SPACE
 from kafkawire.protocol.cluster.private_call import PrivateCallRequest, PrivateCallResponse
+from kraft.admin.operations.cluster.arrivals import Replica, arriving_replicas
 from kraft.admin.operations.errors import FailureKind, explain_failure
 from kraft.admin.operations.target import DEFAULT_TIMEOUT, Target
 from kraft.admin.operations.unreachable import explain_unreachable
@@ -58,7 +60,8 @@ class Survey(msgspec.Struct, frozen=True):
     `unreachable` has the reason for each broker that failed its probe. `min_isr` has `min.insync.replicas`
     of the topics with under-replicated partitions. `source` is the address of the broker whose view this is.
     The brokers in `disconnected` respond, but have stepped aside because they reach no other node.
-    `versions` has the version of each node that states one.
+    `versions` has the version of each node that states one. `arriving` has the replicas outside the ISR
+    that are no shortage, since a reassignment adds them.
     """
 
     cluster_id: str | None
@@ -71,6 +74,7 @@ class Survey(msgspec.Struct, frozen=True):
     disconnected: frozenset[int] = frozenset()
     versions: Mapping[int, str] = {}
     hides_topics: bool = False
+    arriving: frozenset[Replica] = frozenset()
 
     @property
     def hidden(self) -> tuple[str, ...]:
@@ -210,6 +214,11 @@ class Surveyor:
         assert isinstance(response, PrivateCallResponse)
         return None if response.error_code else bytes(response.reply)
 
+    async def _arriving(self, source: str, topics: list[CachedTopic]) -> frozenset[Replica]:
+        request = partial(arriving_replicas, topics=topics)
+        found = await self._try(source, request, kind=arriving_replicas)
+        return frozenset() if isinstance(found, Unknown) else found
+
     async def _survey_from(self, source: str, registry: _Registry, topics_of: Survey | None) -> Survey:
         cluster_id = registry.cluster_id
         brokers = registry.brokers
@@ -239,6 +248,10 @@ class Surveyor:
             else:
                 versions.update(probe.versions)
         topics, min_isr, hides_topics = (found, {}, False) if isinstance(found, Unknown) else found
+        arriving = frozenset[Replica]() if topics_of is None else topics_of.arriving
+        is_worth_asking = min_isr and topics_of is None and not isinstance(quorum.result(), Unknown)
+        if is_worth_asking and not isinstance(topics, Unknown):
+            arriving = await self._arriving(source, topics)
         return Survey(
             cluster_id=cluster_id,
             brokers=brokers,
@@ -248,6 +261,7 @@ class Surveyor:
             min_isr=min_isr,
             source=source,
             disconnected=frozenset(disconnected),
+            arriving=arriving,
             versions=versions,
             hides_topics=hides_topics,
         )
@@ -313,22 +327,31 @@ class Surveyor:
         return await explain_unreachable(self._bootstrap, self._options, unanswered)
 
     async def _try[T](
-        self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0
+        self,
+        address: str,
+        request: Callable[[Admin], Awaitable[T]],
+        patience: float = 0.0,
+        kind: object = None,
     ) -> T | Unknown:
         try:
-            return await self._ask(address, request, patience)
+            return await self._ask(address, request, patience, kind)
         except _FAILURES as error:
             return _unknown(error)
 
     async def _ask[T](
-        self, address: str, request: Callable[[Admin], Awaitable[T]], patience: float = 0.0
+        self,
+        address: str,
+        request: Callable[[Admin], Awaitable[T]],
+        patience: float = 0.0,
+        kind: object = None,
     ) -> T:
-        """Send a request to one broker, on the connection for that kind of request.
+        """Send a request to one broker, on the connection for its `kind`, which by default is the function.
 
         `patience` extends the wait for the response, but not the wait for the connection.
         """
         timeout = max(self._timeout, patience)
-        client = self._clients.pop((address, request), None) or ClusterClient(address, self._options)
+        key = address, kind or request
+        client = self._clients.pop(key, None) or ClusterClient(address, self._options)
         client.options = replace(client.options, metadata_timeout=timeout)
         try:
             async with asyncio.timeout(timeout):
@@ -337,7 +360,7 @@ class Surveyor:
             await client.close()
             raise
         client.brokers.clear()
-        if self._clients.setdefault((address, request), client) is not client:
+        if self._clients.setdefault(key, client) is not client:
             await client.close()  # two brokers advertise one address
         return result
 

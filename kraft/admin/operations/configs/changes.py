@@ -68,7 +68,8 @@ _DELETE = 1
 class ConfigChange(msgspec.Struct, frozen=True):
     """A key's effective value and its new value. With `after` None, the resource inherits the value.
 
-    `was_inherited` says that the resource had no value of its own.
+    `was_inherited` says that the resource had no value of its own. `inherits` is the value that applies
+    after a removal, if the brokers name it.
     """
 
     name: str
@@ -77,6 +78,7 @@ class ConfigChange(msgspec.Struct, frozen=True):
     after: str | None
     sensitive: bool = False
     was_inherited: bool = False
+    inherits: str | None = None
 
 
 class ConfigPlan(msgspec.Struct, frozen=True):
@@ -149,6 +151,7 @@ async def plan_config_change(
             after=value,
             sensitive=secret[key],
             was_inherited=key not in resource.values(scope),
+            inherits=resource.inherited(key, scope) if value is None else None,
         )
         for resource in resources
         for key, value in values.items()

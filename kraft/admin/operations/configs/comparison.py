@@ -4,9 +4,12 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.admin.operations.configs.reading import ConfigList, ConfigScope, DescribedConfig, describe_configs
 from kraft.admin.operations.target import Target
+from kraft.client.admin import Admin
 
 IDENTITY_KEYS: Final = frozenset(
     {
@@ -62,7 +65,23 @@ async def compare_configs(
     target: Target, scope: ConfigScope, names: Sequence[str] | None = None
 ) -> ConfigComparison:
     """Compare the named resources, or else all resources of a scope."""
-    return comparison_of(await describe_configs(target, scope, names))
+    comparison = comparison_of(await describe_configs(target, scope, names))
+    if scope is not ConfigScope.BROKER or names:
+        return comparison
+    return replace(comparison, gaps=comparison.gaps + await _fenced_brokers(target))
+
+
+async def _fenced_brokers(target: Target) -> tuple[str, ...]:
+    """A gap for each registered broker that the metadata leave out."""
+    try:
+        brokers = await Admin(target.cluster, target.timeout).brokers()
+    except KafkaError as error:
+        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        return ()  # before Kafka 2.8, a broker that is down has no registration
+    return tuple(
+        f"broker {broker.node_id} is down, so its settings are unknown" for broker in brokers if broker.fenced
+    )
 
 
 def comparison_of(described: ConfigList) -> ConfigComparison:

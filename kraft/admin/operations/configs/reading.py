@@ -73,6 +73,7 @@ class DescribedConfig(msgspec.Struct, frozen=True, gc=False):
     """A key's effective value. `source` is a ConfigScope, `file` or `default`.
 
     `default` is None if the broker names no default. `value` is None if it is unset or `sensitive`.
+    `inherits` is the value that the key would have without its `source`.
     """
 
     key: str
@@ -83,6 +84,7 @@ class DescribedConfig(msgspec.Struct, frozen=True, gc=False):
     read_only: bool = False
     sensitive: bool = False
     documentation: str | None = None
+    inherits: str | None = None
 
 
 class ResourceConfigs(msgspec.Struct, frozen=True):
@@ -94,6 +96,13 @@ class ResourceConfigs(msgspec.Struct, frozen=True):
     def values(self, source: str | None = None) -> dict[str, str]:
         """The values by key, of all sources or of one source. A hidden value is empty."""
         return {config.key: config.value or "" for config in self.configs if source in (None, config.source)}
+
+    def inherited(self, key: str, scope: ConfigScope) -> str | None:
+        """The value that a key has without a value of this resource, if the broker names that value."""
+        for config in self.configs:
+            if config.key == key:
+                return config.inherits if config.source == scope else config.value
+        return None
 
 
 class ConfigList(msgspec.Struct, frozen=True):
@@ -230,6 +239,7 @@ def _config(entry: _Entry) -> DescribedConfig:
         and entry.name != KEEPS_TASKS,  # that flag only keeps MirrorMaker from copying the key
         sensitive=entry.is_sensitive,
         documentation=entry.documentation or None,
+        inherits=_synonym(entry, [source for source in _INHERITED if source != entry.config_source]),
     )
 
 

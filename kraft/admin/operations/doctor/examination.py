@@ -154,6 +154,8 @@ class DoctorReport(msgspec.Struct, frozen=True):
     checked: tuple[str, ...]
     gaps: tuple[str, ...]
     incomplete: tuple[str, ...] = ()
+    time_ms: int = 0
+    """The time at which the examination began."""
 
 
 async def examine_cluster(
@@ -195,7 +197,7 @@ async def examine_cluster(
     evidence = await _with_names_in_use(target, evidence, coverage)
     checked = tuple(name for name, check in RULES.items() if coverage.has_all(check.needs))
     incomplete = tuple(name for name in RULES if name not in checked)
-    return DoctorReport(apply_rules(evidence), checked, tuple(sorted(coverage.gaps)), incomplete)
+    return DoctorReport(apply_rules(evidence), checked, tuple(sorted(coverage.gaps)), incomplete, began_ms)
 
 
 def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:

@@ -1,7 +1,10 @@
 """Lists and describes mirrors: merges the metadata with the progress that each broker reports.
 
 `lag` counts offsets, and `lag_ms` is the longest delay of a partition. Either is None if it is unknown for a
-partition that is not promoted. Each function raises OperationError; its kind is UNSUPPORTED for Apache Kafka.
+partition that is not promoted. The lag is a minimum while the source does not answer, as during a pause or
+between the fetches of a throttled mirror.
+
+Each function raises OperationError; its kind is UNSUPPORTED for Apache Kafka.
 """
 
 from collections import Counter
@@ -47,6 +50,7 @@ class MirroredPartition(msgspec.Struct, frozen=True):
     lag: int | None
     lag_ms: int | None
     open_transaction: int | None
+    lag_is_minimum: bool = False
 
 
 class MirroredTopic(msgspec.Struct, frozen=True):
@@ -68,6 +72,7 @@ class MirroredTopic(msgspec.Struct, frozen=True):
     """The offsets that the source had deleted before the copy, as far as running brokers have seen."""
     missed_tombstones: tuple[int, ...] = ()
     """The partitions that may keep keys which the source has deleted."""
+    lag_is_minimum: bool = False
 
 
 class MirrorStatus(msgspec.Struct, frozen=True):
@@ -96,6 +101,7 @@ class MirrorStatus(msgspec.Struct, frozen=True):
     """The differences in the promoted topics. None if the source was not asked."""
     schema_warnings: tuple[str, ...] = ()
     """Clauses on the copied schemas that this registry cannot parse, and on deletions that may not follow."""
+    lag_is_minimum: bool = False
 
     def select(self, words: Sequence[str]) -> tuple[MirroredTopic, ...]:
         """The topics with these names or patterns; all topics without a word. Raises OperationError."""
@@ -223,6 +229,7 @@ def merge_progress(
         settings=mirror.settings,
         lag=_total(sum, [topic.lag for topic in topics]),
         lag_ms=_total(max, [topic.lag_ms for topic in topics]),
+        lag_is_minimum=any(topic.lag_is_minimum for topic in topics),
         copied_bytes=sum(share.copied_bytes for share in shares.values()),
         topics=topics,
         groups=tuple(groups[group_id] for group_id in sorted(groups)),
@@ -292,6 +299,7 @@ def _partition(leader: int, progress: PartitionProgress) -> MirroredPartition:
         lag=lag,
         lag_ms=progress.lag_ms,
         open_transaction=progress.open_transaction,
+        lag_is_minimum=progress.is_outdated,
     )
 
 
@@ -309,6 +317,7 @@ def _topic(listed: ListedTopic, reported: Mapping[int, MirroredPartition], skipp
         stopped_ms=listed.stopped_ms,
         skipped=skipped,
         missed_tombstones=listed.missed_tombstones,
+        lag_is_minimum=any(reported[index].lag_is_minimum for index in copied if index in reported),
     )
 
 

@@ -22,9 +22,10 @@ from kraft.client.cluster import CachedTopic
 from kraft.sdk.flows.delay_format import due_ms_of
 
 MOST_TASKS: Final = 1_000_000
-"""Limit of the waiting records in memory, of which each takes about 350 bytes."""
+"""Limit of the waiting records in memory, of which each takes about 400 bytes."""
 LONGEST_TEXT: Final = 1000
 """Characters of an id or a name, and bytes of a key. A longer key is not the SDK's."""
+EXCERPT_LENGTH: Final = 60
 STALE_AFTER: Final = 600.0
 """Seconds after which a topic is read anew, because compaction may have removed unread tombstones."""
 REFUSAL_SECONDS: Final = 60.0
@@ -32,12 +33,13 @@ REFUSAL_SECONDS: Final = 60.0
 
 
 class DelayedRecord(NamedTuple):
-    """A waiting record, as a task."""
+    """A waiting record, as a task. A task without a `name` has the beginning of its value as `excerpt`."""
 
     due_ms: int
     offset: int
     id: str
     name: str | None
+    excerpt: str | None = None
 
 
 Waiting = dict[bytes, DelayedRecord]
@@ -80,6 +82,15 @@ def _id_and_name(key: bytes, record: DecodedRecord) -> tuple[str, str | None]:
     return shortened(task_id, LONGEST_TEXT), sys.intern(shortened(name, LONGEST_TEXT)) if name else None
 
 
+def _excerpt(value: bytes) -> str | None:
+    """None for a value that is not text."""
+    text = " ".join(value[: 4 * EXCERPT_LENGTH].decode(errors="replace").split())
+    excerpt = shortened(text, EXCERPT_LENGTH)
+    return (
+        excerpt if excerpt and excerpt.isprintable() and "\N{REPLACEMENT CHARACTER}" not in excerpt else None
+    )
+
+
 def _printable(raw: bytes | None) -> str | None:
     try:
         text = (raw or b"").decode()
@@ -105,7 +116,9 @@ class _Contents:
             if record.value is None:
                 self.waiting.pop(key, None)
             elif (due_ms := due_ms_of(record.headers)) is not None:
-                task = DelayedRecord(due_ms, record.offset, *_id_and_name(key, record))
+                task_id, name = _id_and_name(key, record)
+                excerpt = None if name else _excerpt(record.value)
+                task = DelayedRecord(due_ms, record.offset, task_id, name, excerpt)
                 self.waiting[key] = task
                 if only is not None and not only(task):
                     del self.waiting[key]

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from kraft.admin.operations.groups.progress import largest_age
 from kraft.admin.operations.queues.delay_topics import DelayTopics, Waiting
-from kraft.admin.operations.queues.figures import QueueDetails
+from kraft.admin.operations.queues.figures import NO_WORKERS, QueueDetails
 from kraft.admin.operations.queues.scheduled import delay_topics_of, gaps_of, served_topic, without_priorities
 from kraft.admin.operations.target import Target
 from kraft.admin.operations.topics.lookup import fetch_topics, select_partitions
@@ -88,9 +88,18 @@ async def count_unopened(
     }, gaps
 
 
-async def with_unopened(target: Target, queues: Sequence[QueueDetails]) -> list[QueueDetails]:
-    """The queues, with the tasks of their `unopened_priorities` in their depths."""
-    unopened, gaps = await count_unopened(target, queues, await fetch_topics(target) if queues else [])
+async def with_unopened(
+    target: Target, queues: Sequence[QueueDetails], topics: Sequence[CachedTopic] | None = None
+) -> list[QueueDetails]:
+    """The queues, with the tasks of their `unopened_priorities` in their depths.
+
+    `topics` are the cluster's topics, if the caller has them.
+    """
+    if not queues:
+        return []
+    if topics is None:
+        topics = await fetch_topics(target)
+    unopened, gaps = await count_unopened(target, queues, topics)
 
     def completed(queue: QueueDetails) -> QueueDetails:
         unread = _sum(unopened[queue.name].values())
@@ -98,7 +107,13 @@ async def with_unopened(target: Target, queues: Sequence[QueueDetails]) -> list[
             return replace(queue, is_partial=True, gaps=(*queue.gaps, *gaps))
         if not unread or queue.depth is None:
             return queue
-        return replace(queue, depth=queue.depth + unread, oldest_is_partial=queue.oldest_ms is not None)
+        lacks_label = queue.workers == 0 and not queue.depth
+        return replace(
+            queue,
+            depth=queue.depth + unread,
+            oldest_is_partial=queue.oldest_ms is not None,
+            note=", ".join(filter(None, [NO_WORKERS, queue.note])) if lacks_label else queue.note,
+        )
 
     return list(map(completed, queues))
 

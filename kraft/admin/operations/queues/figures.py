@@ -12,6 +12,7 @@ from kraft.admin.operations.groups.progress import GroupDetails, PartitionLag
 
 RECENT_MS: Final = 3_600_000
 """The period in which a dead letter counts as recent."""
+NO_WORKERS: Final = "no workers"
 _UNKNOWN: Final = TaskCounts()
 
 
@@ -46,6 +47,7 @@ class QueueSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     The numbers are sums of TaskCounts, and lack some partitions if they are partial. `dead_letters` is None
     if the queue has no such topic, or if its settings are unknown. `note` has the marks in words.
+    With `depth_is_maximum`, the depth may include transaction markers.
     """
 
     name: str
@@ -65,6 +67,7 @@ class QueueSummary(msgspec.Struct, frozen=True, kw_only=True):
     are_settings_known: bool
     stuck: int
     note: str
+    depth_is_maximum: bool = False
 
     @property
     def is_unattended(self) -> bool:
@@ -105,7 +108,7 @@ def queue_of(
         )
     workers = None if group.is_active and group.gaps and not group.members else len(group.members)
     notes = {
-        "no workers": group.lag and workers == 0,
+        NO_WORKERS: group.lag and workers == 0,
         "stuck": group.stuck,
         "tasks deleted": any(partition.deleted for partition in partitions),
         "dead letters fail": reported or (dead_letter_topic and dead_letter_topic.problem),
@@ -116,6 +119,7 @@ def queue_of(
         topics=group.topics,
         workers=workers,
         depth=group.lag,
+        depth_is_maximum=any(partition.may_count_markers for partition in partitions),
         is_partial=group.lag_is_partial,
         oldest_ms=group.lag_ms,
         oldest_is_partial=group.lag_ms_is_partial,

@@ -31,7 +31,8 @@ STABLE_SECONDS: Final = 5.0
 class ScheduledTask(msgspec.Struct, frozen=True):
     """A task that enters `topic` at `due_ms`. `key`, in hex, and `offset` are its place in the delay topic.
 
-    Only the tasks of Celery and Django have a `name`. A Celery task keeps its id when it is retried.
+    Only the tasks of Celery and Django have a `name`. Other tasks have the beginning of their value as
+    `excerpt`, if the value is text. A Celery task keeps its id when it is retried.
     """
 
     id: str
@@ -41,6 +42,7 @@ class ScheduledTask(msgspec.Struct, frozen=True):
     priority: int
     key: str
     offset: int
+    excerpt: str | None = None
 
     @property
     def delay_topic(self) -> str:
@@ -75,7 +77,10 @@ class TaskChoice(NamedTuple):
         return (
             (not self.ids or record.id in self.ids)
             and (not self.name or (record.name is not None and matches(record.name, self.name)))
-            and (not self.text or self.text.lower() in f"{record.id} {record.name or ''}".lower())
+            and (
+                not self.text
+                or self.text.lower() in f"{record.id} {record.name or record.excerpt or ''}".lower()
+            )
         )
 
 
@@ -149,6 +154,7 @@ def _task(record: DelayedRecord, stored_in: str, key: bytes) -> ScheduledTask:
         priority=priority,
         key=key.hex(),
         offset=record.offset,
+        excerpt=record.excerpt,
     )
 
 

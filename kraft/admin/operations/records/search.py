@@ -56,7 +56,7 @@ async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[S
                 cursor=scan.cursor,
                 following=scan.following,
                 notes=scan.resolved.notes + scan.warnings,
-                offline=scan.resolved.offline,
+                offline=scan.offline,
             )
     require_online(query.topic, scan.resolved.offline)
     scan.require_complete()

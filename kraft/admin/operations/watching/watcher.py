@@ -28,6 +28,7 @@ from kraft.admin.operations.errors import FAILURES, OperationError, explain_fail
 from kraft.admin.operations.groups.ages import RecordAges
 from kraft.admin.operations.groups.listing import GroupDetails, GroupList, describe_group, list_groups
 from kraft.admin.operations.groups.stalls import StallTracker
+from kraft.admin.operations.queues.depths import with_unopened
 from kraft.admin.operations.queues.figures import QueueDetails, QueueList
 from kraft.admin.operations.queues.listing import QueueReader, share_group
 from kraft.admin.operations.target import Target
@@ -125,7 +126,8 @@ class ClusterWatcher:
     async def describe_queue(self, name: str) -> QueueDetails:
         """A queue's present state, as in `describe_group`."""
         (group,) = await self._ages.add_to([await share_group(self._target, name)])
-        (queue,) = await self._queue_reader.read([self.stalls.marked(group)], self.groups.groups)
+        opened = await self._queue_reader.read([self.stalls.marked(group)], self.groups.groups)
+        (queue,) = await with_unopened(self._target, opened)
         return queue
 
     async def run(self) -> None:
@@ -278,7 +280,9 @@ class ClusterWatcher:
         self.traffic.take_progress(groups, round(now * 1000))
         self.groups = GroupList(tuple(map(self._with_history, groups)), self._hidden_groups + listed.gaps)
         self.traffic.take_groups(self.groups, now_ms)
-        self.queues = await self._queue_reader.listed(self.groups)
+        opened = await self._queue_reader.listed(self.groups)
+        queues = await with_unopened(self._target, opened.queues, topics)
+        self.queues = QueueList(tuple(queues), opened.gaps)
         self._measured_ms = now_ms
         self._gaps = tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
 

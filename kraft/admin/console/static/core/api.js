@@ -4,6 +4,9 @@ import { demandLogin } from "./login_state.js";
 
 /** A failed call or a refused input, with the step that the user can take. */
 export class Problem extends Error {
+  /** @type {{ text: string, href: string }[]} */
+  links = [];
+
   /** @param {string} reason */
   constructor(reason, nextStep = "", status = 0) {
     super(reason);
@@ -76,10 +79,34 @@ async function request(url, options) {
   throw new Problem(reason, error?.next_step, error || response.status < 500 ? response.status : 0);
 }
 
+/** @type {Api.ConsoleSession | null} */
+let lastSession = null;
+
+/**
+ * Remembers which node serves this page, for the time when that node no longer answers.
+ * @param {Api.ConsoleSession} session
+ */
+export function rememberServer(session) {
+  lastSession = session;
+}
+
 /** @returns {never} */
 function disconnected() {
-  throw new Problem(
-    "The console's server does not answer",
-    "Check that the node or `kraft console` is running",
+  const node = lastSession?.node_id ?? null;
+  if (!lastSession || node === null) {
+    throw new Problem(
+      "The console's server does not answer",
+      "Check that the node or `kraft console` is running",
+    );
+  }
+  const consoles = lastSession.other_consoles;
+  const problem = new Problem(
+    `Node ${node}, which serves this console, does not answer`,
+    consoles.length ? "Start it again, or open the console of another node:" : "Check that it is running.",
   );
+  problem.links = consoles.map(({ node_id, address }) => ({
+    text: `Node ${node_id}`,
+    href: `${location.protocol}//${address}/${location.hash}`,
+  }));
+  throw problem;
 }

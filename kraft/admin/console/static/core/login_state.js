@@ -6,6 +6,14 @@ import { redraw } from "./render.js";
 let demand = null;
 let hadSession = false;
 
+/** The tabs of one browser share the session's cookie, and so end together. */
+const logouts = new BroadcastChannel("logout");
+logouts.onmessage = () => demandLogin("You have logged out in another tab.");
+
+export function tellOtherTabsOfLogout() {
+  logouts.postMessage(null);
+}
+
 export function loginDemand() {
   return demand;
 }

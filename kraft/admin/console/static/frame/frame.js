@@ -1,5 +1,6 @@
 /** The whole page: top bar, current screen, dialog and toast. */
 
+import { rememberServer } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { visibleName } from "../core/format.js";
 import { loginDemand, sessionSeen } from "../core/login_state.js";
@@ -20,7 +21,11 @@ export function frame() {
     document.title = "Log in · kraft";
     return [loginPage(demand.note), toastView()];
   }
-  if (session().data) sessionSeen();
+  const current = session().data;
+  if (current) {
+    sessionSeen();
+    rememberServer(current);
+  }
   const screen = SCREENS.find(({ name }) => name === screenName());
   const about = subject();
   const cluster = session().data?.address ?? session().data?.name;

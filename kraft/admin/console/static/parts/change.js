@@ -73,6 +73,7 @@ class ChangeForm {
   /** @param {Values} values */
   async submit(values) {
     if (this.#busy) return;
+    if (this.#preview?.blocked) this.#preview = null;
     const writes = !this.#needsPreview();
     this.#busy = true;
     this.#problem = null;
@@ -144,7 +145,13 @@ class ChangeForm {
       this.#preview &&
         h("section.stack", focused, this.#preview.view(), isWritable() ? confirmation() : readOnlyNotice()),
       this.#problem && problemNotice(this.#problem),
-      h("div.actions", {}, button(this.#busy ? "Close" : "Cancel", closeDialog), this.#submitButton()),
+      h(
+        "div.actions",
+        {},
+        button(this.#busy ? "Close" : "Cancel", closeDialog),
+        this.#preview?.blocked && h("button.button", {}, "Preview again"),
+        this.#submitButton(),
+      ),
     );
   }
 

@@ -52,8 +52,15 @@ export function loading(text = "Loading…") {
 }
 
 /** @type {(problem: Problem, ...more: Content[]) => Content} */
-export function problemNotice({ message, nextStep }, ...more) {
-  return notice("bad", h("strong", {}, prose(message)), nextStep && h("p", {}, prose(nextStep)), more);
+export function problemNotice({ message, nextStep, links }, ...more) {
+  const anchors = links.map(({ text, href }) => h("a", { href }, text));
+  return notice(
+    "bad",
+    h("strong", {}, prose(message)),
+    nextStep && h("p", {}, prose(nextStep)),
+    anchors.length > 0 && h("p.inline", {}, anchors),
+    more,
+  );
 }
 
 /**

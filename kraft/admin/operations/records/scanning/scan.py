@@ -79,6 +79,8 @@ class TopicScan:
         self.matched = 0
         self.total = sum(map(len, resolved.ranges.values()))
         self.following = False
+        self.offline = resolved.offline
+        """The partitions without a leader. A tail renews them."""
         self.is_over = False
         """Set by a caller of `sift` after its last records."""
         self.trail = ReadTrail()
@@ -274,12 +276,26 @@ class TopicScan:
                         self.matched += len(matches)
                         yield [(part.partition, record) for record in matches]
                 if self._now() > checked_at + _METADATA_SECONDS:
-                    known = len((await known_topic(self._target, query.topic)).partitions)
+                    known = await self._partitions_of_tail()
                     checked_at = self._now()
                     if not query.partitions:
                         for partition in range(count, known):
                             reader.read(partition, range(ENDLESS))
                     count = max(count, known)
+
+    async def _partitions_of_tail(self) -> int:
+        """Count the topic's partitions, and renew `offline`. Raises OperationError for another topic."""
+        query = self._query
+        topic = await known_topic(self._target, query.topic)
+        if topic.topic_id != self.resolved.topic.topic_id:
+            reason = f"topic {query.topic!r} was deleted and created again"
+            raise OperationError(FailureKind.CONFLICT, reason, "Follow the new topic.")
+        self.offline = tuple(
+            partition.index
+            for partition in topic.partitions
+            if partition.leader < 0 and (not query.partitions or partition.index in query.partitions)
+        )
+        return len(topic.partitions)
 
     async def _read_forward(self, reader: RangeReader) -> None:
         merge = self._merge

@@ -255,7 +255,10 @@ class TaskCounter:
             return tasks
         deleted_lately = self._retention.deleted_tasks(question.group_id, replica.key)
         deleted = max(tasks.counts.deleted or 0, deleted_lately)
-        return replace(tasks, counts=replace(tasks.counts, deleted=deleted))
+        has_markers = bool(tasks.depth) and replica.log.producers.may_have_marker_from(
+            tasks.start_offset or 0
+        )
+        return replace(tasks, counts=replace(tasks.counts, deleted=deleted, may_count_markers=has_markers))
 
     def _of_unloaded(
         self, replica: LocalReplica, question: _Question, now_ms: int, bucket_loads: list[Load]

@@ -127,5 +127,10 @@ async function previewOf(route, done, body) {
         notice("warn", "This change may take permissions from your own user."),
     ];
   };
-  return { id, view, outcome: () => ({ message: `${done} ${plural(plan.acls.length, "ACL")}.` }) };
+  /** @param {Api.AclList} changed */
+  const outcome = ({ acls }) => {
+    const existed = plan.acls.length - acls.length;
+    return { message: `${done} ${plural(acls.length, "ACL")}${existed ? `; ${existed} existed` : ""}.` };
+  };
+  return { id, view, outcome };
 }

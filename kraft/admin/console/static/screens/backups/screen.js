@@ -2,7 +2,7 @@
 
 /** @import { Content } from "../../core/dom.js" */
 /** @import { Column } from "../../parts/table.js" */
-import { apiUrl, post } from "../../core/api.js";
+import { apiUrl, Problem, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
 import { duration, moment, plural, size } from "../../core/format.js";
 import { backupsPage, restorePoints, topicList } from "../../core/sources.js";
@@ -175,10 +175,10 @@ function openCreation() {
         if (created.restore_point)
           return { message: `Restore point ${created.restore_point.number} is in the bucket.` };
         const problem = created.problems.find((each) => !each.is_backlog);
-        if (problem) return { message: `No restore point yet: ${problem.message}` };
+        if (problem) throw new Problem("No restore point was created", problem.message);
         ticket = created.ticket;
       }
-      return { message: "No restore point yet. The upload goes on." };
+      throw new Problem("No restore point yet", "The upload goes on. Try again later.");
     },
   });
 }

@@ -1,6 +1,7 @@
 /** The doctor's findings, each with its next step. */
 
 import { h } from "../../core/dom.js";
+import { moment } from "../../core/format.js";
 import { keep } from "../../core/render.js";
 import { doctorReport } from "../../core/sources.js";
 import { button } from "../../parts/controls.js";
@@ -15,15 +16,20 @@ const SHOWN_SUBJECTS = 4;
  * An examination is costly, so the panel repeats the examination when the state of the cluster changes.
  * @param {Api.ClusterOverview} overview
  */
-export function findingsPanel({ health, nodes }) {
+export function findingsPanel({ health, nodes, backup }) {
   const source = doctorReport();
-  const state = [health, ...nodes.map((node) => node.state)].join();
+  const state = [health, backup?.problems, backup?.is_overdue, ...nodes.map((node) => node.state)].join();
   const examined = keep("examined", () => ({ state }));
   if (examined.state !== state) source.refresh();
   examined.state = state;
   return panel(
     "Doctor",
-    button(source.refreshing ? "Examining…" : "Examine again", () => source.refresh(), { class: "small" }),
+    h(
+      "div.actions",
+      {},
+      source.data && h("small", {}, `Examined ${moment(source.data.time_ms)}`),
+      button(source.refreshing ? "Examining…" : "Examine again", () => source.refresh(), { class: "small" }),
+    ),
     loaded(source, ({ findings, gaps, incomplete }) => [
       findings.length
         ? h("ul.findings", { "aria-label": "Findings" }, findings.map(finding))

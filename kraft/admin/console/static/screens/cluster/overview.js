@@ -64,7 +64,8 @@ export function overviewTab() {
  * The words for a healthy cluster of which a part is not known; otherwise null.
  * @param {Api.ClusterOverview} overview
  */
-function partialHealth({ gaps, hidden, restoring_topics }) {
+function partialHealth({ gaps, hidden, restoring_topics, backup }) {
+  if (backup && (backup.problems || backup.is_overdue)) return "healthy, but the backup is not";
   if (gaps.length) return "healthy, but not fully checked";
   if (hidden.length) return "healthy in the visible part";
   return restoring_topics ? "healthy, but not restored yet" : null;

@@ -13,6 +13,7 @@ import { badge, empty, muted, prose } from "../../parts/page.js";
 import { loaded } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
 import { openConfigChange } from "../topics/changes.js";
+import { openSettingChange } from "./change.js";
 
 /** @type {Column<Api.DescribedConfig>[]} */
 const COLUMNS = [
@@ -37,10 +38,10 @@ export function allKeys(scope, name) {
   /** @type {Column<Api.DescribedConfig>} */
   const editing = {
     title: "Change",
-    cell: (row) =>
-      button("Edit", () => openConfigChange(name, row), { class: "small", "aria-label": `Edit ${row.key}` }),
+    cell: (row) => button("Edit", () => edit(name, row), { class: "small", "aria-label": `Edit ${row.key}` }),
   };
-  const columns = scope === "topic" && isWritable() ? [...COLUMNS, editing] : COLUMNS;
+  const edit = scope === "topic" ? openConfigChange : openSettingChange;
+  const columns = isWritable() ? [...COLUMNS, editing] : COLUMNS;
   return loaded(configsOf(scope, name), ({ configs }) => {
     const rows = filtered(configs, (row) => `${row.key} ${row.value}`).sort(
       (a, b) => Number(a.is_default) - Number(b.is_default),

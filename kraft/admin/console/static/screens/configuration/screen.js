@@ -7,12 +7,13 @@ import { plural } from "../../core/format.js";
 import { brokerHref, topicHref } from "../../core/links.js";
 import { param } from "../../core/route.js";
 import { configComparison } from "../../core/sources.js";
-import { iconButton } from "../../parts/controls.js";
+import { button, iconButton } from "../../parts/controls.js";
 import { filterBox, filtered, tabbed, toggle } from "../../parts/filters.js";
 import { configValue } from "../../parts/kafka.js";
 import { badge, empty, firstOf, heading, muted } from "../../parts/page.js";
 import { gapNotice, loaded } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
+import { openSettingChange } from "./change.js";
 
 const UNFOLDED_NAMES = 3;
 const FOLDED_NAMES = 100;
@@ -33,7 +34,10 @@ export function configurationScreen() {
 /** @param {"broker" | "topic"} scope */
 function comparisonTab(scope) {
   const source = configComparison(scope);
-  const actions = iconButton("replay", "Compare again", () => source.refresh());
+  const actions = [
+    iconButton("replay", "Compare again", () => source.refresh()),
+    scope === "broker" && button("Change a setting", () => openSettingChange(), { class: "primary" }),
+  ];
   return { actions, content: loaded(source, comparisonView) };
 }
 
@@ -129,13 +133,13 @@ function variantsView({ key, variants, sensitive, is_identity }, comparison) {
  * The brokers or topics that share a value. Many names are folded.
  * @type {(names: string[], comparison: Api.ConfigComparison) => Content}
  */
-function owners(names, { scope, names: compared }) {
+function owners(names, { scope, names: compared, gaps }) {
   const links = firstOf(names, FOLDED_NAMES, (name) =>
     scope === "broker"
       ? h("a", { href: brokerHref(name, "configs") }, `broker ${name}`)
       : h("a", { href: topicHref(name, "configs") }, name),
   );
-  const all = names.length > 1 && names.length === compared.length;
+  const all = names.length > 1 && names.length === compared.length && !gaps.length;
   if (!all && names.length <= UNFOLDED_NAMES) return links;
   return h("details", {}, h("summary.muted", {}, all && "all ", plural(names.length, scope)), links);
 }

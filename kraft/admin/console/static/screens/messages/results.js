@@ -2,7 +2,7 @@
 
 /** @import { Content } from "../../core/dom.js" */
 /** @import { Column } from "../../parts/table.js" */
-import { apiUrl } from "../../core/api.js";
+import { apiUrl, asProblem, getText } from "../../core/api.js";
 import { h } from "../../core/dom.js";
 import { count, plural, timestamp, zoneName } from "../../core/format.js";
 import { topicHref } from "../../core/links.js";
@@ -15,6 +15,7 @@ import { icon } from "../../parts/icons.js";
 import { badge, empty, muted, notice, prose } from "../../parts/page.js";
 import { loading, problemNotice, sentence } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
+import { toast } from "../../parts/toast.js";
 import { headerChoice, headerColumns } from "./header_column.js";
 import { hasConditions, isNewestFirst, recordId, selection } from "./query.js";
 import { openReplay } from "./replay.js";
@@ -62,11 +63,8 @@ export function searchResults(topic) {
 export function tailResults(topic) {
   const tail = keep(`tail ${topic}${queryString(selection())}`, (signal) => new Tail(topic, signal));
   const { problem, progress } = tail.search;
-  const state = tail.paused
-    ? badge("paused")
-    : problem
-      ? badge("interrupted", "warn")
-      : badge("live", "good");
+  const offline = progress?.offline ?? [];
+  const state = tailState(tail.paused, Boolean(problem), offline);
   const pause = button(
     tail.paused ? [icon("play"), "Resume"] : [icon("pause"), "Pause"],
     () => tail.togglePause(),
@@ -83,12 +81,23 @@ export function tailResults(topic) {
       h("div.actions", {}, pause),
     ),
     problem && problemNotice(problem),
+    offline.length > 0 && notice("warn", `No leader serves the partitions ${offline.join(", ")}.`),
     searchNotes(progress?.notes ?? []),
-    recordTable(
-      tail.records,
-      !problem && empty("Waiting for records", "New records appear here as they are written."),
-    ),
+    recordTable(tail.records, !problem && empty("Waiting for records", waitingHint())),
   ];
+}
+
+/** @type {(paused: boolean, failed: boolean, offline: number[]) => Content} */
+function tailState(paused, failed, offline) {
+  if (paused) return badge("paused");
+  if (failed) return badge("interrupted", "warn");
+  return offline.length ? badge("partly live", "warn") : badge("live", "good");
+}
+
+function waitingHint() {
+  return hasConditions()
+    ? "No record of the last minute matches. Switch Live off to search the older records."
+    : "New records appear here as they are written.";
 }
 
 /**
@@ -153,7 +162,12 @@ function matchActions(topic, records) {
     const href = apiUrl("topics", topic, "records") + queryString({ ...selection(), format });
     return h(
       "a.button.small",
-      { href, download: true, title: "Download all matches" },
+      {
+        href,
+        download: true,
+        title: "Download all matches",
+        onclick: (event) => download(event, topic, href),
+      },
       icon("download"),
       label,
     );
@@ -166,6 +180,22 @@ function matchActions(topic, records) {
       class: "small",
     }),
   );
+}
+
+/**
+ * A browser cancels a failed download in silence, so the page first asks whether the partitions can be read.
+ * @type {(event: Event, topic: string, href: string) => Promise<void>}
+ */
+async function download(event, topic, href) {
+  event.preventDefault();
+  try {
+    const probe = { partition: selection().partition, start: "end", stable_only: true };
+    await getText(apiUrl("topics", topic, "records") + queryString(probe));
+  } catch (error) {
+    toast(`Nothing was downloaded: ${asProblem(error).message}.`);
+    return;
+  }
+  Object.assign(document.createElement("a"), { href, download: "" }).click();
 }
 
 /** @param {string} topic */

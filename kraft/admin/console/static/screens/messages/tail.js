@@ -23,6 +23,7 @@ export class Tail {
   paused = false;
   #began = Date.now();
   #timer = 0;
+  #offline = "";
 
   /**
    * @param {string} topic
@@ -66,15 +67,18 @@ export class Tail {
   #advance() {
     clearTimeout(this.#timer);
     this.#timer = 0;
-    const { records, running, problem } = this.search;
+    const { records, running, problem, progress } = this.search;
     if (this.signal.aborted || this.paused || document.hidden) {
       this.search.stop();
       return;
     }
     const fresh = records.length > 0 && records.at(-1) !== this.records[0];
     if (fresh && !(this.records.length && isReading())) this.records = records.toReversed();
+    if (problem) this.records = []; // they may be those of a topic that was deleted
+    const offline = String(progress?.offline);
     if (!running) this.search = this.#connect();
-    if (fresh || problem) redraw();
+    if (fresh || problem || offline !== this.#offline) redraw();
+    this.#offline = offline;
   }
 }
 

@@ -43,10 +43,26 @@ const GROUP_COLUMNS = [
   { title: "At the source", value: (row) => (row.is_active_at_source ? "active" : "no members") },
 ];
 
-/** @type {(state: keyof typeof TONES, problems: Api.Problem[]) => Content} */
-export function stateBadges(state, problems) {
+/** @typedef {Api.MirrorStatus | Api.MirroredTopic} Copied */
+
+/** @type {(copied: Copied, problems: Api.Problem[]) => Content} */
+export function stateBadges(copied, problems) {
   const kinds = firstOfEachKind(problems).map(({ kind }) => badge(kind, "bad"));
-  return h("span.inline", {}, badge(state, TONES[state]), kinds);
+  return h("span.inline", {}, stateBadge(copied), kinds);
+}
+
+/**
+ * A copy is green only while its lag is known.
+ * @param {Copied} copied
+ */
+function stateBadge({ state, lag, lag_is_minimum }) {
+  const isUnsure = state === "mirroring" && (lag === null || lag_is_minimum);
+  return badge(state, isUnsure ? "plain" : TONES[state]);
+}
+
+/** @param {Copied} copied */
+export function lagText({ lag, lag_is_minimum }) {
+  return (lag !== null && lag_is_minimum ? "≥ " : "") + count(lag);
 }
 
 /** @param {string} name */
@@ -57,14 +73,14 @@ export function mirrorDetail(name) {
   return [
     heading(name, {
       parent: h("a", { href: link("mirrors") }, "Mirrors"),
-      beside: state && badge(state, TONES[state]),
+      beside: source.data && stateBadge(source.data),
       actions: state && state !== "stopped" && button(verb, () => openPause(name, verb)),
     }),
     loaded(source, (mirror) => [
       gapNotice(mirror.gaps),
       firstOfEachKind(mirror.problems).map((first) => problemNotice(first, mirror.problems)),
       figures(
-        ["Last known lag", count(mirror.lag)],
+        ["Last known lag", lagText(mirror)],
         ["Behind", ageText(mirror.lag_ms)],
         ["Copied", size(mirror.copied_bytes)],
       ),
@@ -120,10 +136,10 @@ function topicsPanel({ topics, problems }) {
     {
       title: "State",
       value: (row) => row.state,
-      cell: (row) => stateBadges(row.state, problemsOf(row.name)),
+      cell: (row) => stateBadges(row, problemsOf(row.name)),
     },
     numbers("Partitions", (row) => row.partition_count, { minor: true }),
-    numbers("Lag", (row) => row.lag, { barAmong: rows }),
+    numbers("Lag", (row) => row.lag, { text: lagText, barAmong: rows }),
     numbers("Behind", (row) => row.lag_ms, { format: ageText }),
   ];
   const none = empty(topics.length ? "No topic matches" : "No topics yet");

@@ -9,7 +9,7 @@ import { empty, heading, prose } from "../../parts/page.js";
 import { gapNotice, loaded } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { ageText } from "../queues/figures.js";
-import { mirrorDetail, stateBadges } from "./detail.js";
+import { lagText, mirrorDetail, stateBadges } from "./detail.js";
 
 const CREATION = "`kraft mirrors create NAME --source HOST:PORT --all` previews a new mirror.";
 
@@ -21,11 +21,11 @@ const COLUMNS = [
     value: (row) => row.name,
     cell: (row) => h("a", { href: mirrorHref(row.name) }, row.name),
   },
-  { title: "State", value: (row) => row.state, cell: (row) => stateBadges(row.state, row.problems) },
+  { title: "State", value: (row) => row.state, cell: (row) => stateBadges(row, row.problems) },
   { title: "Source", class: "name", minor: true, value: (row) => row.source },
   numbers("Topics", (row) => row.topics.length, { minor: true }),
   numbers("Groups", (row) => row.groups.length, { minor: true }),
-  numbers("Lag", (row) => row.lag),
+  numbers("Lag", (row) => row.lag, { text: lagText }),
   numbers("Behind", (row) => row.lag_ms, { format: ageText }),
 ];
 

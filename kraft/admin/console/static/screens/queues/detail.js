@@ -13,7 +13,7 @@ import { badge, empty, figures, heading, muted, notice, panel, prose } from "../
 import { gapNotice, loaded, sentence } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { lagPoints, MEMBER_COLUMNS, outlook } from "../groups/detail.js";
-import { ageText, deadLettersText, noteBadges, oldestText, sumText } from "./figures.js";
+import { ageText, deadLettersText, depthText, noteBadges, oldestText, sumText } from "./figures.js";
 import { openDeadLetterReplay } from "./replay.js";
 import { scheduledPanel } from "./scheduled.js";
 
@@ -49,7 +49,9 @@ const PARTITION_COLUMNS = [
   },
   { title: "Partition", numeric: true, value: (row) => row.partition },
   { title: "Start", numeric: true, value: (row) => row.start_offset, cell: oldestLink },
-  numbers("Depth", (row) => row.depth),
+  numbers("Depth", (row) => row.depth, {
+    text: (row) => (row.may_count_markers ? "≤ " : "") + count(row.depth),
+  }),
   numbers("Oldest", (row) => row.oldest_ms, { format: ageText }),
   numbers("In flight", (row) => row.in_flight, { minor: true }),
   numbers("Backing off", (row) => row.backing_off, { minor: true }),
@@ -75,7 +77,7 @@ export function queueDetail(name) {
       gapNotice(queue.gaps),
       troubleNotices(queue),
       figures(
-        ["Depth", sumText(queue, queue.depth)],
+        ["Depth", depthText(queue)],
         ["Oldest task", oldestText(queue), queue.stuck > 0 && "bad"],
         ["In flight", sumText(queue, queue.in_flight)],
         ["Redeliveries", sumText(queue, queue.redeliveries)],

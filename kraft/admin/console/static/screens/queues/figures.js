@@ -12,6 +12,15 @@ import { badge } from "../../parts/page.js";
  */
 export const sumText = (queue, sum) => (sum !== null && queue.is_partial ? "≥ " : "") + count(sum);
 
+/**
+ * The depth is a maximum if it may count transaction markers.
+ * @param {Queue} queue
+ */
+export function depthText(queue) {
+  if (!queue.depth_is_maximum) return sumText(queue, queue.depth);
+  return (queue.is_partial ? "≈ " : "≤ ") + count(queue.depth);
+}
+
 /** @type {(ms: number | null | undefined) => string} */
 export const ageText = (ms) => (ms === 0 ? "0 s" : duration(ms));
 

@@ -45,7 +45,12 @@ export function openDeadLetterReplay(queue) {
         plan.notes.map((note) => notice("warn", prose(sentence(note)))),
       ];
       /** @param {Api.LetterReplay} done */
-      const outcome = (done) => ({ message: `Sent ${plural(done.count, "task")} again.` });
+      const outcome = (done) => ({
+        message:
+          done.count || !done.removed
+            ? `Sent ${plural(done.count, "task")} again.`
+            : `Removed ${plural(done.removed, "dead letter")}.`,
+      });
       return { id, blocked: plan.count + plan.removed === 0, view, outcome };
     },
   });

@@ -16,7 +16,7 @@ import { table } from "../../parts/table.js";
 /** @type {Column<Api.ScheduledTask>[]} */
 const COLUMNS = [
   { title: "Id", class: "name", value: (row) => row.id, cell: (row) => visibleName(row.id) },
-  { title: "Task", class: "name", value: (row) => row.name, cell: nameText },
+  { title: "Task", class: "name", value: (row) => row.name ?? row.excerpt, cell: nameText },
   { title: "Topic", minor: true, value: (row) => row.topic, cell: topicCell },
   { title: "Due", value: (row) => row.due_ms, cell: dueCell },
 ];
@@ -54,8 +54,9 @@ export function scheduledPanel(queue) {
 }
 
 /** @param {Api.ScheduledTask} task */
-function nameText({ name }) {
-  return name ? visibleName(name) : UNKNOWN;
+function nameText({ name, excerpt }) {
+  if (name) return visibleName(name);
+  return excerpt ? h("code", {}, excerpt) : UNKNOWN;
 }
 
 /** @param {Api.ScheduledTask} task */

@@ -13,7 +13,7 @@ import { empty, heading, prose } from "../../parts/page.js";
 import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
 import { numbers, table } from "../../parts/table.js";
 import { queueDetail } from "./detail.js";
-import { deadLettersText, noteBadges, oldestText, sumText } from "./figures.js";
+import { deadLettersText, depthText, noteBadges, oldestText, sumText } from "./figures.js";
 
 export function queuesScreen() {
   if (hasParam("queue")) return queueDetail(param("queue"));
@@ -49,7 +49,7 @@ function columns(rows) {
         h("span.inline", {}, h("a", { href: queueHref(row.name) }, visibleName(row.name)), noteBadges(row)),
     },
     numbers("Workers", (row) => row.workers, { minor: true }),
-    numbers("Depth", (row) => row.depth, { text: (row) => sumText(row, row.depth), barAmong: rows }),
+    numbers("Depth", (row) => row.depth, { text: depthText, barAmong: rows }),
     numbers("Oldest", (row) => row.oldest_ms, { text: oldestText }),
     numbers("In flight", (row) => row.in_flight, { text: (row) => sumText(row, row.in_flight), minor: true }),
     numbers("Redeliveries", (row) => row.redeliveries, {

@@ -8,11 +8,11 @@ import { topicHref } from "../../core/links.js";
 import { link } from "../../core/route.js";
 import { assignments, optionalNumber } from "../../core/typed_text.js";
 import { openChange } from "../../parts/change.js";
+import { changesTable } from "../../parts/config_changes.js";
 import { checkbox, field, input, textarea } from "../../parts/controls.js";
-import { bucketFigures, configValue, recordCount, topicSize } from "../../parts/kafka.js";
+import { bucketFigures, recordCount, topicSize } from "../../parts/kafka.js";
 import { figures, notice, prose } from "../../parts/page.js";
 import { sentence } from "../../parts/states.js";
-import { table } from "../../parts/table.js";
 
 const COUNT = { type: "number", min: 1, placeholder: "The cluster's default" };
 
@@ -139,18 +139,6 @@ async function previewAlteration(topic, change) {
     after: `${plan.partitions_after}`,
   };
   const rows = [growth, ...plan.configs].filter((row) => row !== growth || row.before !== row.after);
-  const view = () => [
-    table(rows, {
-      label: "Changes",
-      prefix: "preview_",
-      key: (row) => row.key,
-      columns: [
-        { title: "Setting", class: "name", cell: (row) => h("code", {}, row.key) },
-        { title: "Before", cell: (row) => configValue(row.key, row.before) },
-        { title: "After", cell: (row) => configValue(row.key, row.after) },
-      ],
-    }),
-    plan.warnings.map((warning) => notice("warn", prose(warning))),
-  ];
+  const view = () => [changesTable(rows), plan.warnings.map((warning) => notice("warn", prose(warning)))];
   return { id, view, outcome: () => ({ message: `Altered ${topic}.` }) };
 }
