@@ -92,6 +92,13 @@ def test_an_existing_topic_is_kept(cli: CommandRunner, name: str) -> None:
     assert cli.json("topics create -p 5 --if-not-exists", name) == first | {"created": False}
 
 
+def test_several_topics_are_altered_together_or_not_at_all(cli: CommandRunner, name: str) -> None:
+    names = (f"{name}-a", f"{name}-b")
+    cli("topics create -p 1", *names)
+    cli("topics alter -p 2", *names, f"{name}-absent", status=1)
+    assert [plan["partitions_before"] for plan in cli.json("topics alter -p 2 --yes", *names)] == [1, 1]
+
+
 def test_a_refused_or_previewed_alteration_changes_nothing(cli: CommandRunner, name: str) -> None:
     cli("topics create -p 2 -c retention.ms=5000", name)
     assert "partitions: 2 -> 4" in cli("topics alter -p 4 -c retention.ms=1 --dry-run", name).stdout

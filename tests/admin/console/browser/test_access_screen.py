@@ -31,6 +31,18 @@ async def log_in(page: Page, user: str, password: str) -> None:
     await page.keyboard.press("Enter")
 
 
+async def test_a_logout_ends_the_other_tabs_at_once(page: Page, secured) -> None:
+    await page.goto("#/topics")
+    await log_in(page, "admin", secured.password("admin"))
+    await expect(button(page, "Logged in as User:admin")).to_be_visible()
+    async with page.expect_popup() as opening:
+        await page.evaluate("void open(location.href)")
+    other_tab = await opening.value
+    await expect(button(other_tab, "Logged in as User:admin")).to_be_visible()
+    await confirm(await open_dialog(page, "Logged in as User:admin"), "Log out")
+    await expect(other_tab.get_by_text("You have logged out in another tab.")).to_be_visible()
+
+
 async def test_an_administrator_manages_a_user(page: Page, secured, name: str) -> None:
     await page.goto("#/access")
     await button(page, "Use a token").click()

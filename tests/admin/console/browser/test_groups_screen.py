@@ -97,6 +97,8 @@ async def test_a_group_with_members_cannot_be_reset(
         await preview(dialog)
         await expect(dialog).to_contain_text("Stop its consumers")
         await expect(button(dialog, "Reset offsets")).to_be_disabled()
+    await button(dialog, "Preview again").click()
+    await expect(button(dialog, "Reset offsets")).to_be_enabled()
 
 
 @only_kraft

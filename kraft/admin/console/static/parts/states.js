@@ -5,6 +5,7 @@
 /** @import { Resource } from "../core/resource.js" */
 import { h } from "../core/dom.js";
 import { moment } from "../core/format.js";
+import { subject } from "../core/route.js";
 import { button, iconButton } from "./controls.js";
 import { notice, prose } from "./page.js";
 
@@ -39,12 +40,15 @@ function limitNotice({ message, nextStep, status }) {
 }
 
 /**
- * Makes a sentence of the server's reason, without the error code of a denial.
+ * Makes a sentence of the server's reason, without the error code of a denial. A name keeps its case.
  * @param {string} reason
  */
 export function sentence(reason) {
   const clause = reason.replace(/ \(\w+_AUTHORIZATION_FAILED\)$/, "");
-  return `${clause.charAt(0).toUpperCase()}${clause.slice(1)}${/[.?]$/.test(clause) ? "" : "."}`;
+  const [first] = clause.split(/[ :,]/);
+  const isName = /[._\d-]/.test(first) || first === subject();
+  const text = isName ? clause : clause.charAt(0).toUpperCase() + clause.slice(1);
+  return /[.?]$/.test(text) ? text : `${text}.`;
 }
 
 export function loading(text = "Loading…") {

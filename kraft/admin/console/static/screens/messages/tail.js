@@ -24,6 +24,7 @@ export class Tail {
   #began = Date.now();
   #timer = 0;
   #offline = "";
+  #wasInterrupted = false;
 
   /**
    * @param {string} topic
@@ -74,10 +75,12 @@ export class Tail {
     }
     const fresh = records.length > 0 && records.at(-1) !== this.records[0];
     if (fresh && !(this.records.length && isReading())) this.records = records.toReversed();
-    if (problem) this.records = []; // they may be those of a topic that was deleted
+    const hasRecovered = this.#wasInterrupted && !problem && Boolean(progress?.following);
+    if (hasRecovered) this.records = records.toReversed(); // the topic may have been replaced
+    this.#wasInterrupted = Boolean(problem) || (this.#wasInterrupted && !hasRecovered);
     const offline = String(progress?.offline);
     if (!running) this.search = this.#connect();
-    if (fresh || problem || offline !== this.#offline) redraw();
+    if (fresh || problem || hasRecovered || offline !== this.#offline) redraw();
     this.#offline = offline;
   }
 }
