@@ -14,6 +14,7 @@ from cli.terminal.streams import Terminal
 from cli.terminal.tables import Remark, Table
 from kraft.admin.operations.access import users
 from kraft.admin.operations.errors import FailureKind, OperationError, invalid
+from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.target import Target
 
 noun = Noun()
@@ -86,6 +87,8 @@ async def set_password(
             await users.set_credential(session.target, credential, password)
             session.done(line)
     session.show(plan, lambda: [("would " if session.is_preview else "") + line for line in lines], [user])
+    if plan.inherited_acls:
+        session.note(f"{counted(plan.inherited_acls, 'ACL')} already named this user. See `kraft acls list`.")
     if plan.replaces_password:
         session.note(
             "Clients with the old password fail at their next connection, as after a broker's restart. "

@@ -16,6 +16,7 @@ from kafkawire.protocol.security.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
+from kraft.admin.operations.access.acls import list_acls
 from kraft.admin.operations.access.misread_names import misread_user
 from kraft.admin.operations.errors import FailureKind, OperationError, check, invalid, not_found
 from kraft.admin.operations.name_patterns import is_pattern
@@ -54,11 +55,15 @@ async def list_credentials(target: Target) -> tuple[UserCredential, ...]:
 
 
 class PasswordPlan(msgspec.Struct, frozen=True):
-    """The credentials that get a new password, and the user's credentials that keep their password."""
+    """The credentials that get a new password, and the user's credentials that keep their password.
+
+    `inherited_acls` counts the ACLs that name a new user already, such as those of a deleted user.
+    """
 
     changed: tuple[UserCredential, ...]
     kept: tuple[UserCredential, ...]
     replaces_password: bool = False
+    inherited_acls: int = 0
 
 
 async def plan_password(
@@ -86,7 +91,18 @@ async def plan_password(
         tuple(UserCredential(user, name, iterations or existing.get(name, ITERATIONS[0])) for name in chosen),
         tuple(UserCredential(user, name, count) for name, count in existing.items() if name not in chosen),
         replaces_password=any(name in existing for name in chosen),
+        inherited_acls=0 if existing else await _count_acls(target, user),
     )
+
+
+async def _count_acls(target: Target, user: str) -> int:
+    try:
+        acls = await list_acls(target)
+    except OperationError as error:
+        if error.kind is not FailureKind.UNSUPPORTED:
+            raise
+        return 0  # the cluster has no authorizer
+    return sum(acl.principal == f"User:{user}" for acl in acls)
 
 
 def _check_new_name(user: str) -> None:

@@ -111,8 +111,13 @@ function openCreation() {
     ],
     async send(values) {
       const user = values.user.trim();
-      await post(apiUrl("users"), { user, mechanisms: values.mechanisms.split(" "), ...passwordOf(values) });
-      return { message: `Added ${user}.` };
+      const mechanisms = values.mechanisms.split(" ");
+      /** @type {Api.PasswordPlan} */
+      const added = await post(apiUrl("users"), { user, mechanisms, ...passwordOf(values) });
+      const inherited = added.inherited_acls
+        ? ` ${plural(added.inherited_acls, "ACL")} already named this user.`
+        : "";
+      return { message: `Added ${user}.${inherited}` };
     },
   });
 }

@@ -2,7 +2,7 @@
 
 import { apiUrl, Problem, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
-import { session } from "../../core/sources.js";
+import { session, subjectList } from "../../core/sources.js";
 import { assignments, optionalNumber } from "../../core/typed_text.js";
 import { confirmation, openChange } from "../../parts/change.js";
 import { checkbox, field, input, select, textarea } from "../../parts/controls.js";
@@ -26,8 +26,8 @@ export function openProducer(topic) {
       h(
         "div.fields",
         {},
-        formatField("Key format", "key_format", values, `${topic}-key`),
-        formatField("Value format", "value_format", values, `${topic}-value`),
+        formatField("Key format", "key", values, topic),
+        formatField("Value format", "value", values, topic),
       ),
       checkbox("Tombstone: send null", { name: "tombstone" }),
       field("Headers", textarea("headers", { rows: 2 }), "One name=value a line."),
@@ -55,10 +55,20 @@ export function openProducer(topic) {
   });
 }
 
-/** @type {(label: string, name: string, values: Record<string, string>, subject: string) => import("../../core/dom.js").View} */
-function formatField(label, name, values, subject) {
+/**
+ * The format of the topic's subject comes first, and is thus the default.
+ * @type {(label: string, part: string, values: Record<string, string>, topic: string) => import("../../core/dom.js").View}
+ */
+function formatField(label, part, values, topic) {
+  const name = `${part}_format`;
+  const subject = `${topic}-${part}`;
   const hasRegistry = session().data?.has_registry;
-  const offered = Object.entries(FORMATS).filter(([format]) => hasRegistry || !WITH_SCHEMA.includes(format));
-  const hint = WITH_SCHEMA.includes(values[name]) && `Write JSON for the latest schema of ${subject}.`;
-  return field(label, select(name, offered), hint);
+  const subjects = hasRegistry ? (subjectList(topic).data?.subjects ?? []) : [];
+  const usual = subjects.find((registered) => registered.name === subject)?.format ?? "text";
+  const offered = Object.entries(FORMATS)
+    .filter(([format]) => hasRegistry || !WITH_SCHEMA.includes(format))
+    .sort(([first], [second]) => Number(second === usual) - Number(first === usual));
+  const hasSchema = WITH_SCHEMA.includes(values[name] ?? usual);
+  const hint = hasSchema && `Write JSON for the latest schema of ${subject}.`;
+  return field(label, select(name, offered, { key: usual }), hint);
 }

@@ -108,7 +108,7 @@ function part(title, value) {
   const about = [format, schema_id !== null && `schema ${schema_id}`, size(value.size)]
     .filter(Boolean)
     .join(" · ");
-  const hidden = text.length - SHOWN_CHARACTERS;
+  const hidden = [...text.slice(SHOWN_CHARACTERS)].length;
   // Browsers offer the clipboard only on localhost and over HTTPS.
   const copy = () =>
     navigator.clipboard.writeText(text).then(

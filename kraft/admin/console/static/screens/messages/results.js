@@ -81,7 +81,9 @@ export function tailResults(topic) {
       h("div.actions", {}, pause),
     ),
     problem && problemNotice(problem),
-    !problem && offline.length > 0 && notice("warn", `No leader serves the partitions ${offline.join(", ")}.`),
+    !problem &&
+      offline.length > 0 &&
+      notice("warn", `No leader serves the partitions ${offline.join(", ")}.`),
     searchNotes(progress?.notes ?? []),
     recordTable(tail.records, !problem && empty("Waiting for records", waitingHint())),
   ];

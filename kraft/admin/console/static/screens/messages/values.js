@@ -19,7 +19,8 @@ const MAX_HIGHLIGHTED = 20_000;
 export function valueLine({ format, text, problem, truncated }, sought = "") {
   const mark = problem ? badge("broken", "warn") : format === "binary" && badge("binary");
   const show = STRUCTURED.has(format) ? withDimmedNames : marked;
-  const line = STRUCTURED.has(format) ? unescaped(text) : text;
+  // The line keeps its spaces. Only the indentation of JSON is left out.
+  const line = STRUCTURED.has(format) ? unescaped(text).replace(/\n\s*/g, " ") : text.replaceAll("\n", "↵");
   const parts = (sought ? line.split(sought) : [line]).map((part, index) => [
     index > 0 && h("mark", {}, sought),
     show(part),
@@ -40,7 +41,7 @@ export function valueLine({ format, text, problem, truncated }, sought = "") {
  * @param {string} text
  */
 export function textLine(text) {
-  return h("div.value-line", { title: text }, marked(text));
+  return h("div.value-line", { title: text }, marked(text.replaceAll("\n", "↵")));
 }
 
 /** @type {(value: { format: string, text: string }) => Content} */
