@@ -10,6 +10,8 @@ from tests.docs.lists.markdown import as_code, generated_page, table
 from tests.docs.snippets import ROOT
 
 CONDITIONS = Path(__file__).with_suffix(".toml")
+_NO_RULES = {"dead-letters", "transactional-id"}
+"""A command, and a type of resource."""
 _INTRODUCTION = """\
 [Check cluster health](cluster.md#findings) explains the severities. The flags are those of `kraft doctor`,
 with their defaults in parentheses."""
@@ -32,7 +34,7 @@ def _differences(described: set[str]) -> Iterator[str]:
     """A rule's name is a literal with hyphens, or a prefix and a state, such as `f"broker-{state}"`."""
     rule_files = (ROOT / "kraft/admin/operations/doctor").glob("*_rules.py")
     code = "".join(path.read_text(encoding="utf-8") for path in rule_files)
-    literals = set(re.findall(r'"([a-z]+(?:-[a-z]+)+)"', code)) - {"dead-letters"}  # that is a command
+    literals = set(re.findall(r'"([a-z]+(?:-[a-z]+)+)"', code)) - _NO_RULES
     names = {*literals, *CONSEQUENCES}
     prefixes = tuple(re.findall(r'f"([a-z]+-)\{', code))
     yield from names - described
