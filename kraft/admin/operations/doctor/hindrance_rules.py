@@ -22,7 +22,8 @@ def throttled_clients(evidence: Evidence) -> Iterator[Finding]:
             "note",
             f"{_counted(clients)} held back by a quota.",
             tuple(f"{_named(client)} ({client.subject} of {client.detail})" for client in clients),
-            "If that is not intended, raise or delete the quota. A byte rate is in bytes a second.",
+            "If that is not intended, use `kraft quotas set` or `kraft quotas delete`. "
+            "A byte rate is in bytes a second.",
             "kraft quotas list",
         )
 
@@ -38,7 +39,8 @@ def failed_logins(evidence: Evidence) -> Iterator[Finding]:
                 f"{_named(client)} ({client.subject or 'no login'} on {client.detail})" for client in clients
             ),
             "Check the client's user, password, mechanism and certificates. A client with an old password "
-            "fails at its next connection. The brokers log each reason as audit.login_failed.",
+            "fails at its next connection. A client that gives up during the TLS handshake counts too. "
+            "The brokers log each reason as audit.login_failed.",
             "kraft users list",
         )
 
