@@ -2,17 +2,13 @@
 
 import asyncio
 import os
-import signal
 from collections.abc import Sequence
-from typing import Final
 
 from cli.dev.report import Say
 from kraft.launch.children import ManagedProcess, StartError
 from kraft.process.complaints import complaints_in
 from kraft.system.children import describe_exit
-
-_RESTART_SIGNAL: Final[signal.Signals | None] = getattr(signal, "SIGUSR1", None)
-"""Windows has no such signal."""
+from kraft.system.signals import user_signal
 
 
 class NodeWatch:
@@ -21,7 +17,7 @@ class NodeWatch:
     def __init__(self, processes: Sequence[ManagedProcess], say: Say, *, may_restart: bool) -> None:
         self._processes = processes
         self._say = say
-        self._restart_signal = _RESTART_SIGNAL if may_restart else None
+        self._restart_signal = user_signal() if may_restart else None
         self._watches: dict[ManagedProcess, asyncio.Task[None]] = {}
         self._all_ended = asyncio.Event()
 

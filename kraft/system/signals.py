@@ -15,6 +15,13 @@ def stop_signals() -> list[signal.Signals]:
     return [signal.SIGTERM, signal.SIGINT, *([] if under_nohup else [signal.SIGHUP])]
 
 
+def user_signal() -> signal.Signals | None:
+    """SIGUSR1, by which a user asks a process for something. Windows has no such signal."""
+    if sys.platform == "win32":
+        return None
+    return signal.SIGUSR1
+
+
 def unless_ignored(numbers: list[signal.Signals]) -> list[signal.Signals]:
     """The signals that this process does not ignore. A script's `&` starts a job with SIGINT ignored."""
     return [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]

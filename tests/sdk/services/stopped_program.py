@@ -7,26 +7,36 @@ import sys
 import threading
 
 import kraft
+from kraft.sdk import exiting
+from tests.waiting import eventually, until
 
 BOOTSTRAP, TOPIC, SHAPE = sys.argv[1:]
 NEVER = threading.Event()
 
 
-def begins(value):
-    """Returns the seconds that the record takes."""
-    if value != 1:
-        return 0
-    os.kill(os.getpid(), signal.SIGTERM)
-    return 0.5
+def is_exiting():
+    return all(runtime.exit_hold is not None for runtime in exiting._EXIT.runtimes)
+
+
+def ask_the_broker():
+    """Takes long enough for an exit that does not wait to end the process."""
+    with kraft.sync.connect(BOOTSTRAP) as other:
+        other.topic(TOPIC).values()
 
 
 def work(record):
-    NEVER.wait(begins(record.value))
+    if record.value == 1:
+        os.kill(os.getpid(), signal.SIGTERM)
+        eventually(is_exiting)
+        ask_the_broker()
     print("finished", record.value, flush=True)
 
 
 async def work_async(record):
-    await asyncio.sleep(begins(record.value))
+    if record.value == 1:
+        os.kill(os.getpid(), signal.SIGTERM)
+        await until(is_exiting)
+        await asyncio.to_thread(ask_the_broker)
     print("finished", record.value, flush=True)
 
 
