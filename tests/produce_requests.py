@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import time
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
@@ -18,6 +19,7 @@ from kraft.server.broker.monitoring.traffic import BrokerTraffic
 from kraft.server.broker.network.dispatch import Request
 from kraft.server.broker.network.session import ClientSession
 from kraft.server.broker.transactions.verification import TransactionVerification
+from kraft.server.security.hindered_clients import HinderedClients
 from kraft.server.stepping.fair_shares import WorkClass
 from kraft.server.stepping.scheduler import Lane
 from kraft.server.stepping.turns import Turns
@@ -96,7 +98,9 @@ class OwnHandler:
             log_directories=SimpleNamespace(waits=DiskWaits(), cleaner_waits=self.cleaner_waits),
             metadata=MetadataCache(),
             traffic=self.traffic,
-            rights=SimpleNamespace(enabled=False),
+            rights=SimpleNamespace(
+                enabled=False, control=SimpleNamespace(hindered=HinderedClients(time.monotonic))
+            ),
         )
         self._handler = ProduceHandler(cast(Any, context))
 

@@ -31,6 +31,8 @@ def _values_of(kind: inspect.Type) -> str:
             return f"text that matches {pattern}"
         case inspect.StrType():
             return f"text{_limits(kind.min_length, kind.max_length, ' characters')}"
+        case inspect.IntType(ge=int(least), le=int(most)):
+            return f"a whole number from {least:,} to {most:,}"
         case inspect.IntType():
             return f"a whole number{_limits(kind.ge, kind.le)}"
         case inspect.FloatType():
