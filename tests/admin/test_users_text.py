@@ -99,7 +99,7 @@ async def test_in_commands_screens_and_metrics(cli, kraft_plan, bootstrap, name)
 
 
 async def check_commands(cli, topic: str, odd: str) -> None:
-    records = f"consume {topic} --exit --from start"
+    records = f"consume {topic} --exit --from start --stable-only"
     for line, *arguments in (
         ("groups list --observe 0",),
         ("groups describe --observe 0", odd),

@@ -98,6 +98,7 @@ def test_without_a_compiler_the_wheel_is_pure_and_says_so(wheel: Path, installed
     assert kernels_of(installed) == "Record kernels: not compiled"
 
 
+@pytest.mark.long
 @needs_compiler
 def test_an_install_from_source_compiles_the_kernels(tmp_path: Path) -> None:
     assert kernels_of(install(ROOT, tmp_path / "environment")) == "Record kernels: compiled"

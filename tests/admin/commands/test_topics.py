@@ -113,7 +113,7 @@ def test_configs_are_set_and_unset(cli: CommandRunner, name: str) -> None:
     cli("topics create -c retention.ms=5000", name)
     assert "Did you mean 'retention.ms'?" in cli("topics alter --unset retension.ms", name, status=2).stderr
     altered = cli("topics alter --unset retention.ms -c cleanup.policy=compact,delete", name)
-    assert "retention.ms: 5000 -> default" in altered.stdout
+    assert "retention.ms: 5000 -> 604800000 (inherited)" in altered.stdout
     assert cli.json("topics describe", name)["configs"] == {"cleanup.policy": "compact,delete"}
 
 

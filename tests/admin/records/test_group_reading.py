@@ -8,8 +8,10 @@ from coordinator.group import formats
 from kafkawire.records import DecodedRecord
 from kraft.admin.operations.coordinators import Coordinators
 from kraft.admin.operations.groups.offsets import fetch_offsets
+from kraft.admin.operations.records.decoding.decoders import RecordDecoder
 from kraft.admin.operations.records.decoding.group_records import translated_record
 from kraft.admin.operations.records.producing import produce_records
+from kraft.admin.operations.records.query import RecordQuery
 from kraft.client.coordinators import CoordinatorType
 from tests.admin.records.stored import fill, numbered
 from tests.admin.support import only_kraft
@@ -93,3 +95,10 @@ def test_a_classic_group_is_decoded_and_other_bytes_are_kept():
         assert translated_record(record._replace(value=value[:cut])).value == value[:cut]
     unknown = record._replace(key=b"\0\x63\0\1g")
     assert translated_record(unknown) == unknown
+
+
+async def test_a_coordinators_record_of_an_unknown_layout_does_not_fail_a_filter(target):
+    decoder = await RecordDecoder.load(target, RecordQuery("__consumer_offsets"))
+    decoder.keys.searchable(b"\0\x63\0\1group")
+    assert decoder.keys.first_problem
+    assert decoder.warnings == ()

@@ -61,6 +61,7 @@ def figures_of(document, path=()) -> Iterator[tuple[tuple, float]]:
         yield path, document
 
 
+@pytest.mark.long
 async def test_a_broker_stops_with_the_only_copy_of_a_topic(own, offline_cli):
     await own.start(dict.fromkeys((1, 2, 3), ONE_COORDINATOR))
     async with Target(own.address, timeout=PATIENCE) as target, console_of(target) as api:

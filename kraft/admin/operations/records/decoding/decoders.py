@@ -259,6 +259,8 @@ class RecordDecoder(NamedTuple):
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the keys and values that the filter could not decode so far."""
+        if self.reads_groups:
+            return ()  # a record of an unknown layout begins with a zero byte too, but has no schema
         return tuple(
             f"the filter may miss records: {decoder.first_problem}"
             for decoder in (self.keys, self.values)
