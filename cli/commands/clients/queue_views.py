@@ -11,7 +11,7 @@ from kraft.admin.operations.configs.reading import ConfigScope
 from kraft.admin.operations.queues.changes import QueuePlan
 from kraft.admin.operations.queues.dead_letters import DeadLetterPage, LetterReplay
 from kraft.admin.operations.queues.depths import DepthList, TopicDepth
-from kraft.admin.operations.queues.figures import QueueDetails
+from kraft.admin.operations.queues.figures import NO_WORKERS, QueueDetails
 from kraft.admin.operations.queues.scheduled import ScheduledTask, TaskCancellation
 from kraft.admin.operations.safe_text import counted
 from kraft.admin.operations.units import format_age, format_config_value, format_time
@@ -49,7 +49,7 @@ def queue_note(queue: QueueDetails) -> Styled | None:
     """The marks of a queue; red unless the queue only lacks workers."""
     if not queue.note:
         return None
-    return Styled(queue.note, "yellow" if queue.note == "no workers" else "bold red")
+    return Styled(queue.note, "yellow" if queue.note == NO_WORKERS else "bold red")
 
 
 def totals(queue: QueueDetails) -> dict[str, Cell]:

@@ -5,11 +5,10 @@ from contextlib import suppress
 
 import msgspec
 
-from kafkawire.access.acls import CLUSTER_NAME, AclOperation
+from kafkawire.access.acls import CLUSTER_NAME
 from kraft.admin.console.api.call import ApiCall
 from kraft.admin.console.api.route import ProtectedName, ResourceName, RouteArguments
 from kraft.admin.console.handover import CONSOLES_HEADER, NodeConsole
-from kraft.admin.console.permissions import ResourceAction
 from kraft.admin.console.routes.acls import AclList
 from kraft.admin.console.routes.users import UserCredentials
 from kraft.admin.operations.access.quotas import ClientQuotas
@@ -99,7 +98,7 @@ def _consoles(call: ApiCall) -> tuple[int | None, tuple[NodeConsole, ...]]:
     if not call.console.options.is_behind_node:
         return None, ()
     own, *others = msgspec.json.decode(call.headers[CONSOLES_HEADER], type=list[NodeConsole])
-    may_see_nodes = call.may(ResourceAction(AclOperation.DESCRIBE, "CLUSTER", CLUSTER_NAME))
+    may_see_nodes = call.may_describe("CLUSTER", CLUSTER_NAME)
     return own.node_id, tuple(others) if may_see_nodes else ()
 
 

@@ -12,7 +12,7 @@ from kraft.admin.operations.groups.listing import find_group
 from kraft.admin.operations.groups.members import SHARE
 from kraft.admin.operations.groups.offsets import fetch_offsets
 from kraft.admin.operations.groups.progress import GroupDetails, with_offsets
-from kraft.admin.operations.groups.rates import RateMeter
+from kraft.admin.operations.groups.rates import RateMeter, has_backlog
 from kraft.admin.operations.groups.stalls import (
     SHORTEST_WATCH_MS,
     STUCK_AFTER_MS,
@@ -77,8 +77,7 @@ async def with_rates(
 
     The age of the lag must be known already, as far as it can be.
     """
-    is_behind = bool(group.lag) and (group.lag_ms is None or group.lag_ms >= SHORTEST_WATCH_MS)
-    if not (observe_ms and is_behind and group.members) or group.type == SHARE:
+    if not (observe_ms and has_backlog(group) and group.members) or group.type == SHARE:
         return group
     now = asyncio.get_running_loop().time
     deadline = now() + 2 * observe_ms / 1000

@@ -33,6 +33,11 @@ class _Offsets(NamedTuple):
     committed: int | None
 
 
+def has_backlog(group: GroupDetails) -> bool:
+    """Whether the lag may be more than the records since the last commit."""
+    return bool(group.lag) and (group.lag_ms is None or group.lag_ms >= SHORTEST_WATCH_MS)
+
+
 class RateMeter:
     """Follows the offsets of one group."""
 
@@ -62,7 +67,7 @@ class RateMeter:
         window_ms = last.time_ms - first.time_ms
         rate_in = 1000 * (last.written - first.written) / window_ms
         rate_out = 1000 * (last.committed - first.committed) / window_ms
-        is_behind = group.lag > 0 and (group.lag_ms is None or group.lag_ms >= SHORTEST_WATCH_MS)
+        is_behind = has_backlog(group)
         differs = abs(rate_out - rate_in) > _EQUAL_WITHIN * max(rate_in, rate_out)
         if not is_behind:
             catch_up_ms = 0
